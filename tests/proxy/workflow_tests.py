@@ -167,6 +167,16 @@ def test_the_attempt_of_a_dead_endpoint_is_counted_and_retried(execution):
     assert callback(first, "attempt", name="s", number=1)[0] == 410
 
 
+def test_a_result_counts_after_the_proxy_has_closed_its_turn(node, execution):
+    first = execution[0].get(timeout=TIMEOUT)
+    ask(first, 0, name="s", step={"timeout_ms": 100})
+    eventually(lambda: callback(first, "heartbeat")[0] == 410)
+    assert ask(first, 1, name="s", report={"value": 7})["status"] == 410
+    eventually(lambda: not node.call("T/r/status")["waiting"])
+    entries = [it["value"] for it in node.state("T/r/:log")["entries"]]
+    assert [it["value"] for it in entries if it["event"] == "ended"] == [{"json": 7}]
+
+
 def test_the_proxy_answers_quick_checks_while_a_step_runs(node, execution):
     turn = execution[0].get(timeout=TIMEOUT)
     ask(turn, 0, name="s", step={})

@@ -1,9 +1,12 @@
 """Steps, signals and values through restarts of nodes and hosts, in every language."""
 
+import hashlib
+
 import pytest
 
 from language_hosts import build
-from processes import TIMEOUT, eventually
+from lossy_relay import LossyRelay
+from processes import TIMEOUT, eventually, kill_tree
 from programs import (
     DAY,
     call,
@@ -68,6 +71,19 @@ def test_steps_outlive_their_node(cluster, language):
     keys = sorted([*steps, "new", "queued"])
     assert [client.call(f"Script/{key}/result") for key in keys] == [[key] for key in keys]
     assert sorted(it["run"] for it in cluster.events()) == keys
+
+
+def test_a_single_attempt_that_was_stored_but_unsent_still_runs(cluster, language):
+    client = cluster.client
+    kill_tree(cluster.script_host(language))
+    client.send("/Script/r/start", [step("a", attempts=1, value=1)])
+    token = client.send("/Script/r", None)["token"]
+    key = hashlib.sha256(f"{token}\na".encode()).hexdigest()[:32]
+    with LossyRelay(client.addresses[0], key.encode()) as relay:
+        cluster.script_host(language, server=relay.address)
+        assert client.call("Script/r/result") == [1]
+        assert relay.has_lost
+    assert [it["attempt"] for it in cluster.events()] == [1]
 
 
 def test_crashes_count_as_attempts(cluster, language):
@@ -141,6 +157,16 @@ def test_a_wait_that_lost_against_a_step_takes_no_signal(app):
     run = app.start(first([signal("stop")], [step("a")]), scope("next", signal("stop")))
     run.waits("next/stop").signal("stop", 1)
     assert run.result() == [{"index": 1, "value": [None]}, [1]]
+
+
+@pytest.mark.parametrize("delay", [step("a"), sleep("a", 1)], ids=["step", "sleep"])
+def test_parallel_waits_receive_a_signal_in_the_order_of_their_requests(app, delay):
+    run = app.start(parallel([signal("job")], [delay, scope("late", signal("job"))]))
+    run.waits("late/job")
+    run.signal("job", 1)
+    run.signal("job", 2)
+    assert run.result() == [[[1], [None, [2]]]]
+    assert not run.call("status")["warnings"]
 
 
 @pytest.mark.parametrize("native", [False, True])

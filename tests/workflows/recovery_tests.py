@@ -14,6 +14,7 @@ from programs import (
     child,
     fail,
     limit,
+    note,
     op,
     parallel,
     race,
@@ -322,3 +323,27 @@ def test_a_retried_run_returns_its_permits_and_updates_its_status(app, key):
     app.deploy("v2")
     run.call("retry")
     assert run.logs("b").call("customStatus") == "busy"
+
+
+@pytest.mark.parametrize("repair", ["retry", "fork"])
+def test_a_permit_that_is_acquired_again_keeps_its_place(app, key, repair):
+    permit = note("first", limit("slot", key, concurrency=1))
+    branches = parallel([permit], [note("second", signal("go"))])
+    run = app.start(branches, step("use", observe=True), FAILS_IN_V1)
+    run.logs("first", "note").signal("go")
+    run.reaches("failed")
+    app.deploy("v2")
+    repaired = run if repair == "retry" else app.run()
+    repaired.call(repair, {} if repair == "retry" else {"from": run.id, "before": "ship"})
+    repaired.result()
+    assert repaired.names("note")[-2:] == ["first", "second"]
+
+
+def test_a_fork_that_waits_for_its_permit_compensates_when_it_is_cancelled(app, key):
+    slot = limit("slot", key, concurrency=1)
+    run = app.start(slot, step("a", value=1, undo={}), step("b"), signal("go")).waits("go")
+    fork = app.run()
+    fork.call("fork", {"from": run.id, "before": "b"})
+    fork.waits("slot").call("cancel")
+    assert fork.failure("cancelled") == "RUN_CANCELLED"
+    assert fork.undone() == [("a", 1)]

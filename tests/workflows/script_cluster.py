@@ -15,10 +15,10 @@ class ScriptCluster(Deployment):
         super().__init__(folder)
         (folder / "events").touch()
 
-    def script_host(self, language, version="v1"):
+    def script_host(self, language, version="v1", server=None):
         name = uuid.uuid4().hex
         env = {
-            "CALLBOARD_SERVER": ",".join(self.client.addresses),
+            "CALLBOARD_SERVER": server or ",".join(self.client.addresses),
             "CALLBOARD_TOKEN": self.client.token,
             "CALLBOARD_HOST_NAME": name,
             "CALLBOARD_HOST_VERSION": version,

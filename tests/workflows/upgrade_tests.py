@@ -46,6 +46,12 @@ def test_the_unfinished_runs_of_7e54996e_continue(own, tmp_path):
     own.use(Node(tmp_path / "data"))
     assert own.run("running").result() == [[1]]
     own.deploy("v2")
+    fork = own.run("fork")
+    fork.call("fork", {"from": "saga", "before": "p"})
+    fork.signal("go")
+    assert (fork.failure(), fork.undone()) == ("NO", [("a", 1)])
+    assert not fork.events("undo")[0]["step_key"]
+    assert [it["reason"] for it in fork.state()["warnings"]] == ["UNKNOWN_STEP_KEY"]
     for key in ("holder", "saga", "race", "refused", "child"):
         own.run(key).signal("go")
     assert own.run("queued").result() == [None]

@@ -123,8 +123,8 @@ pub struct Entry {
     /// True if the function no longer waited for the operation, so it sees an error, whatever the outcome was.
     #[serde(skip_serializing_if = "is_default")]
     pub abandoned: bool,
-    /// True if a retry of the run discards this outcome like an error, because the operation has ended a stream that the
-    /// retried steps open again.
+    /// True if a retry of the run discards this outcome like an error, because the retried steps reverse its effect. For
+    /// example, they open a stream that it has ended.
     #[serde(skip_serializing_if = "is_default")]
     pub repeatable: bool,
     /// True if a replay need not request the operation, because of a retry. It is derived when the journal is loaded.

@@ -57,7 +57,7 @@ impl Stop {
     }
 }
 
-/// The way in which a host has left.
+/// How a host has disconnected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) enum Disconnect {
@@ -120,6 +120,9 @@ pub struct Pending {
     /// The same once a step, a call or a child of its group has ended.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) outlasted: bool,
+    /// True if such a wait has probably lost a race of the language, so that the later waits receive signals first.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) superseded: bool,
     /// True if a signal has arrived in time for this wait, which therefore does not time out.
     #[serde(skip_serializing_if = "is_default")]
     pub has_signal: bool,
@@ -129,6 +132,9 @@ pub struct Pending {
     /// The execution that started the latest attempt, or 0 if that attempt ends with its turn.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) execution: u32,
+    /// The nonce of the request for which a single attempt was started.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) nonce: String,
     /// When that attempt times out, without the test clock's offset.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) timeout_at: i64,
@@ -147,7 +153,9 @@ pub struct Pending {
     /// The reason why the result of the last attempt cannot be stored. Only an operator repeats such a step.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) invalid_result: Option<String>,
-    /// These three are copied to the [`Entry`].
+    /// The remaining fields are copied to the [`Entry`].
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) repeatable: bool,
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) arguments: String,
     #[serde(skip_serializing_if = "is_default")]
@@ -160,6 +168,10 @@ impl Pending {
     pub(crate) fn is_failing(&self) -> bool {
         let is_under_way = matches!(self.state, Phase::Running | Phase::Waiting);
         self.attempts.saturating_sub(self.uncounted + u32::from(is_under_way)) >= FAILING_ATTEMPTS
+    }
+
+    pub(crate) fn runs_with_permit(&self) -> bool {
+        self.state == Phase::Running && self.peer.is_some()
     }
 
     pub(crate) fn is_compensation(&self) -> bool {
@@ -177,6 +189,7 @@ impl Pending {
             attempts: self.attempts,
             undo: self.undo && event == Event::Ended,
             abandoned: self.stop == Some(Stop::Abandoned),
+            repeatable: self.repeatable && event == Event::Ended,
             arguments: self.arguments.clone(),
             ordered: self.ordered,
             after_error: self.after_error,

@@ -48,7 +48,8 @@ class Script:
             case "now":
                 return request(sleep={})["ended_at_ms"]
             case "signal":
-                answer = request(signal={"signal": it["name"], "timeout_ms": it.get("timeout_ms")})
+                wait = {"signal": it["name"], "timeout_ms": it.get("timeout_ms")}
+                answer = request(signal=wait | {"may_follow_loser": False})
                 return "timeout" if "timed_out" in answer else answer.get("value")
             case "sender":
                 answer = request(signal={"signal": it["name"]})

@@ -16,6 +16,8 @@ use super::{empty, operation::StepReport, requests::Requests, value::Value};
 const STOP_WITHIN_MS: u32 = 5_000;
 /// How long a stopped attempt may stay unreported. Closing the turn's connection is then the only way to abort it.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long its body counts as running after that. A late report makes the node repeat the step's compensation.
+const LATE_REPORT_TIMEOUT: Duration = Duration::from_hours(1);
 /// How long a body that outlasts its report counts as running after its last request.
 const ALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -35,6 +37,13 @@ pub(super) struct AttemptUpdate {
     report: Option<StepReport>,
 }
 
+/// The part of a POST to `CALLBACK_URL/workflow` that still matters after the turn.
+#[derive(Deserialize)]
+pub(super) struct LateReport {
+    pub(super) name: String,
+    pub(super) report: StepReport,
+}
+
 #[derive(Default)]
 pub(super) struct Attempts(watch::Sender<State>);
 
@@ -44,8 +53,8 @@ struct State {
     unreported: HashMap<String, Arc<Attempt>>,
     /// These, and the bodies that outlast their report, by name and number.
     running: HashMap<(String, u32), Arc<Attempt>>,
-    /// A step whose stopped attempt was never reported.
-    overdue: Option<String>,
+    /// The stopped attempts that were not reported in time, by name.
+    overdue: HashMap<String, RunningAttempt>,
 }
 
 struct Attempt {
@@ -78,14 +87,16 @@ impl Attempts {
         });
         let attempts = Arc::clone(self);
         tokio::spawn(async move {
-            let is_overdue = !attempt.supervise(&requests).await;
-            attempts.0.send_modify(|state| {
-                if is_overdue {
+            if !attempt.supervise(&requests).await {
+                attempts.0.send_modify(|state| {
                     state.unreported.remove(&name);
-                    state.overdue = Some(name.clone());
+                    state.overdue.insert(name.clone(), attempt.raw.clone());
+                });
+                if timeout(LATE_REPORT_TIMEOUT, attempt.raw.ended()).await.is_err() {
+                    attempt.raw.forget();
                 }
-                state.running.remove(&(name, number));
-            });
+            }
+            attempts.0.send_modify(|state| drop(state.running.remove(&(name, number))));
         });
     }
 
@@ -111,6 +122,13 @@ impl Attempts {
                 attempt.phase.send_replace(Phase::Reported);
             }
         });
+    }
+
+    /// Ends the step's attempt if it is overdue.
+    pub(super) fn on_late_report(&self, name: &str, report: proto::StepReport) {
+        if let Some(attempt) = self.0.borrow().overdue.get(name) {
+            attempt.end(report);
+        }
     }
 
     /// Returns false if the attempt is not running.
@@ -150,8 +168,8 @@ impl Attempts {
     /// Waits until a stopped attempt is overdue and no other attempt needs the connection. Returns the step's name.
     pub(super) async fn overdue(&self) -> String {
         let mut state = self.0.subscribe();
-        let state = state.wait_for(|it| it.overdue.is_some() && it.unreported.is_empty()).await;
-        state.ok().and_then(|it| it.overdue.clone()).unwrap_or_default()
+        let state = state.wait_for(|it| !it.overdue.is_empty() && it.unreported.is_empty()).await;
+        state.ok().and_then(|it| it.overdue.keys().next().cloned()).unwrap_or_default()
     }
 }
 
@@ -162,10 +180,7 @@ impl Attempt {
         tokio::select! {
             biased;
             _ = phase.wait_for(|it| matches!(it, Phase::Reported | Phase::Lost)) => {}
-            () = self.pass_on_stop(requests) => {
-                self.raw.end(proto::StepReport::default());
-                return false;
-            }
+            () = self.pass_on_stop(requests) => return false,
         }
         while *phase.borrow_and_update() == Phase::Reported {
             tokio::select! {

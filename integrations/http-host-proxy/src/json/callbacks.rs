@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::{sync::watch, time::timeout};
 
 use super::{
+    attempts::LateReport,
     empty,
     execution::Execution,
     failure::Failure,
@@ -147,6 +148,12 @@ impl Callbacks {
             _ => {}
         }
         let Some(turn) = token.and_then(|token| self.turns.lock().get(&token).cloned()) else {
+            if let Some(attempts) = token.and_then(|token| self.late.attempts(token))
+                && let Ok(LateReport { name, report }) = read(request, "report").await
+                && let Ok(report) = report.try_into()
+            {
+                attempts.on_late_report(&name, report);
+            }
             return refuse(StatusCode::GONE, "the turn has ended, or it runs in another proxy");
         };
         if route == "heartbeat" {

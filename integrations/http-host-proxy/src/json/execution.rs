@@ -164,7 +164,12 @@ impl Execution {
         is_running: bool,
     ) -> Result<(), String> {
         let name = request.name.clone();
-        let Some(attempt) = self.attempts.get(&name) else { return forward(turn, request) };
+        let Some(attempt) = self.attempts.get(&name) else {
+            if !is_running {
+                self.attempts.on_late_report(&name, report);
+            }
+            return forward(turn, request);
+        };
         if matches!(report.outcome, Some(Outcome::Error(_))) {
             attempt.flush_checkpoint().await;
         }

@@ -116,6 +116,8 @@ struct SignalOperation {
     signal: String,
     #[serde(default, deserialize_with = "whole_number")]
     timeout_ms: Option<u64>,
+    /// True if an earlier wait for this signal may have lost a race of the language.
+    may_follow_loser: Option<bool>,
 }
 
 /// A call to an actor, or the start of a child run, which has no `action`.
@@ -223,8 +225,8 @@ impl TryFrom<WorkflowRequest> for Operation {
             from.report.map(TryInto::try_into).transpose()?.map(Request::Report),
             from.watch.map(|_| Request::Watch(empty)),
             from.sleep.map(Into::into).map(Request::Sleep),
-            from.signal.map(|SignalOperation { signal, timeout_ms }| {
-                Request::Signal(proto::SignalOperation { signal, timeout_ms })
+            from.signal.map(|SignalOperation { signal, timeout_ms, may_follow_loser }| {
+                Request::Signal(proto::SignalOperation { signal, timeout_ms, may_follow_loser })
             }),
             from.call.map(Into::into).map(Request::Call),
             from.tell.map(Into::into).map(Request::Tell),

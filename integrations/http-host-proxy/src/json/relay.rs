@@ -25,6 +25,8 @@ use crate::{
 
 /// The minor version of the host protocol whose workflow requests have a JSON form.
 const PROTOCOL_MINOR: u32 = 5;
+/// The metadata entry that makes the node count the error of an execution as a crash of its host.
+const DISCONNECTED_ENTRY: &str = "hostDisconnected";
 
 /// Relays the turns of one manifest's types.
 pub(super) struct Relay {
@@ -69,7 +71,14 @@ impl Relay {
                 fault = execution.relay(exchange, names) => Err(fault),
             }
         });
-        let output = read_result(&response.await?, before)?;
+        let output = match response.await {
+            Err(fault @ Fault::Closed(_)) => {
+                let mut error = fault.into_error(&self.endpoint.url);
+                error.metadata.insert(DISCONNECTED_ENTRY.into(), "true".into());
+                return Ok(raw::TurnOutput::error(error));
+            }
+            response => read_result(&response?, before)?,
+        };
         let has_effects = output.workflow.as_ref().is_some_and(|it| *it != <_>::default());
         let mistake = if has_effects || output.state.is_some() || output.tags.is_some() {
             "returned a state, tags or side effects from a workflow; use its operations instead"

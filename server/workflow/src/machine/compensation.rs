@@ -2,10 +2,10 @@
 
 use callboard_proto::host::v1::{UndoOperation, workflow_response::Response};
 
-use super::{history::History, host::HostLink};
+use super::{history::History, host::HostLink, lifecycle::warn, undo_stack::Undo};
 use crate::{
     context::Context,
-    journal::{Entry, Event},
+    journal::{Entry, Event, Kind},
     pending::{Pending, Stop},
     state::{Blocked, RunState},
     value::{Failure, digest},
@@ -78,10 +78,7 @@ impl Compensation {
                     of: undo.of.clone(),
                     name: undo.name.clone(),
                     value: undo.value.clone().map(|value| value.0),
-                    idempotency_key: match undo.key.is_empty() {
-                        true => digest(&[&state.token, &undo.of]),
-                        false => undo.key.clone(),
-                    },
+                    idempotency_key: step_key(cx, state, history, undo),
                 }))
             }
         };
@@ -97,6 +94,23 @@ impl Compensation {
         let is_due = self.has_waiter() && have_operations_ended(state);
         (is_due && !is_requested(history, &undo.name)).then(|| missing(&undo.of))
     }
+}
+
+/// Returns the idempotency key of the step to compensate, or an empty text if it is unknown.
+fn step_key(cx: &mut Context<'_>, state: &mut RunState, history: &History, undo: &Undo) -> String {
+    if !undo.key.is_empty() {
+        return undo.key.clone();
+    }
+    let is_step = history.get(&undo.of).is_some_and(|it| it.kind == Kind::Step);
+    let Some(source) = history.source_of(&undo.of).filter(|_| is_step) else {
+        return digest(&[&state.token, &undo.of]);
+    };
+    let text = format!(
+        "the undo of {:?} has not received its step's idempotency key, because that step ran in {source:?} before release 0.3.0",
+        undo.of
+    );
+    warn(cx, state, "UNKNOWN_STEP_KEY", text);
+    String::new()
 }
 
 fn have_operations_ended(state: &RunState) -> bool {

@@ -1,4 +1,4 @@
-//! The ways in which an execution ends.
+//! The possible ends of an execution.
 
 use callboard_proto::types::v1::{CallError, Retry};
 use callboard_types::{ErrorKind, limits};
@@ -43,7 +43,7 @@ impl End {
         Failure::new(ErrorKind::TurnCrashedHost, "the host disconnected")
     }
 
-    /// Returns the way in which the host has left, if it has.
+    /// Returns how the host has disconnected, if it has.
     pub(super) fn disconnect(&self, cx: &Context<'_>) -> Option<Disconnect> {
         let has_left = matches!(self, Self::Lost(_) | Self::Crashed(_)) && !cx.is_leaving;
         has_left.then_some(if cx.is_draining { Disconnect::Drained } else { Disconnect::Crashed })

@@ -3,8 +3,7 @@
 //! A new operation begins only after the code has requested every stored one. A renamed step would run twice otherwise.
 
 use callboard_proto::host::v1::{
-    WorkflowFinish, node_frame::Frame, workflow_finish, workflow_request::Request,
-    workflow_response::Response,
+    WorkflowFinish, workflow_finish, workflow_request::Request, workflow_response::Response,
 };
 use callboard_types::Tick;
 
@@ -18,8 +17,11 @@ use super::{
     history::History,
     host::HostLink,
     idle::{self, Divergence},
-    lifecycle, matching, reports,
+    lifecycle, matching,
+    pacing::Pacing,
+    reports,
     request::{self, has_capacity, identify, is_journal_full},
+    routing::{Route, route},
     starter::Starter,
     tentative::Tentative,
     updates::Unclaimed,
@@ -52,6 +54,7 @@ pub(super) struct Execution {
     has_returned: bool,
     /// The number of operations that have ended during this execution.
     new_outcomes: u32,
+    pacing: Pacing,
     deferred: Deferred,
     tentative: Tentative,
     compensation: Compensation,
@@ -112,7 +115,7 @@ impl Execution {
     }
 
     fn is_waiting(&self) -> bool {
-        let has_requests = self.history.has_waiters()
+        let has_requests = self.history.waiters() > 0
             || self.deferred.first().is_some()
             || self.last_request.is_some()
             || self.compensation.has_waiter();
@@ -145,7 +148,7 @@ impl Execution {
             }
             Some(Request::Abandon(_)) => {
                 if let Some(deferred) = self.deferred.abandon(name, &self.tentative) {
-                    self.refuse(cx, &deferred, Stop::Abandoned);
+                    self.host.refuse(cx, &deferred.request, Stop::Abandoned);
                 }
                 self.tentative.abandon(name, state, cx.now.tick);
                 self.host.respond(cx, index, None);
@@ -188,11 +191,6 @@ impl Execution {
         self.end.get_or_insert(End::Blocked(blocked));
     }
 
-    fn refuse(&mut self, cx: &mut Context<'_>, asked: &Asked, stop: Stop) {
-        let error = stop.error_of(&asked.request.name).to_proto();
-        self.host.wake(cx, asked.request.index, Some(Response::Error(error)));
-    }
-
     fn on_operation(&mut self, cx: &mut Context<'_>, state: &mut RunState, asked: Asked) {
         let Asked { request, .. } = &asked;
         let Some((kind, target)) = identify(request) else {
@@ -208,42 +206,24 @@ impl Execution {
         if kind != Kind::Race {
             self.confirm(cx, state);
         }
-        let known = self.history.get(&request.name);
-        let refusal = self.history.refusal(&request.name, request.shielded);
-        let has_started = matches!(&request.request, Some(Request::Step(step)) if step.started);
-        if known.is_some_and(|known| !known.is_requested) {
-            if known.is_some_and(|known| known.is_refused) {
-                self.compensation.count_refusal();
+        match route(state, &self.history, request, kind, self.may_start(cx)) {
+            Route::Replay { was_refused } => {
+                if was_refused {
+                    self.compensation.count_refusal();
+                }
+                match matching::check(cx, state, &mut self.history, request, (kind, &target)) {
+                    Ok(()) => self.attach(state, asked),
+                    Err(blocked) => self.block(blocked),
+                }
             }
-            match matching::check(cx, state, &mut self.history, request, (kind, &target)) {
-                Ok(()) => self.attach(state, asked),
-                Err(blocked) => self.block(blocked),
+            Route::Answer(response) => self.host.wake(cx, request.index, Some(response)),
+            Route::Refuse(stop) => self.on_refused(cx, state, asked, stop),
+            Route::Defer => self.deferred.push(asked),
+            Route::Begin(_) if kind == Kind::Limit && self.is_dry_run => {
+                self.host.wake(cx, request.index, None);
             }
-        } else if kind == Kind::Race && known.is_none() && is_journal_full(state) {
-            self.block(request::journal_full());
-        } else if kind == Kind::Race && known.is_none_or(|known| known.kind == kind) {
-            match self.history.winner(&request.name).map(|it| Response::Winner(it.to_owned())) {
-                None => self.deferred.push(asked),
-                winner => self.host.wake(cx, request.index, winner),
-            }
-        } else if let Some(is_new) =
-            self.history.patch(&request.name).filter(|_| kind == Kind::Patch)
-        {
-            self.host.wake(cx, request.index, Some(Response::Patched(is_new)));
-        } else if let Some(stop) = refusal.filter(|_| !has_started && kind != Kind::Patch) {
-            self.on_refused(cx, state, asked, stop);
-        } else if known.is_some() {
-            self.block(request::repeated_name(&request.name));
-        } else if kind == Kind::Limit && self.history.will_refuse(&request.name, request.shielded) {
-            self.deferred.push(asked);
-        } else if kind == Kind::Limit && self.is_dry_run {
-            self.host.wake(cx, request.index, None);
-        } else if matches!(kind, Kind::Limit | Kind::Patch)
-            || has_capacity(state) && (has_started || self.may_start(cx))
-        {
-            self.begin(cx, state, asked, refusal);
-        } else {
-            self.deferred.push(asked);
+            Route::Begin(stop) => self.begin(cx, state, asked, stop),
+            Route::Block(blocked) => self.block(blocked),
         }
     }
 
@@ -256,7 +236,7 @@ impl Execution {
                 || self.history.get(&request.name).is_some()
                 || is_journal_full(state)
             {
-                return self.refuse(cx, &asked, stop);
+                return self.host.refuse(cx, request, stop);
             }
             cx.record(request::refusal(request, stop));
             self.sync(cx, state);
@@ -371,12 +351,7 @@ impl Execution {
             self.end = self.check_idle(cx, state);
         }
         let is_eager = self.is_eager(cx, state);
-        for frame in &mut cx.changes.frames {
-            if let Frame::WorkflowResponse(response) = frame {
-                response.eager = is_eager;
-                self.host.is_eager = is_eager && state.waiting.0.is_empty();
-            }
-        }
+        self.host.set_eager(cx, is_eager, state.waiting.0.is_empty());
         match self.starter.attempts.has_own() {
             true => {
                 (cx.is_leaving && self.starter.attempts.are_detachable()).then_some(End::Yielded)
@@ -389,13 +364,13 @@ impl Execution {
         let receiver = waits::next_receiver(&mut state.waiting, &self.history.signals);
         let receiver = receiver.filter(|_| !self.has_returned);
         let is_held = !self.has_returned
-            && self.history.may_signal_precede(receiver.map(|it| it.arrival))
-            || self.history.may_race_precede()
-            || self.history.may_patch_precede() && self.host.is_prompt();
+            && self.pacing.may_signal_precede(&self.history, receiver.map(|it| it.arrival))
+            || self.pacing.may_race_precede(&self.history)
+            || self.pacing.may_patch_precede(&self.history) && self.host.is_prompt();
         if self.end.is_none() && self.tentative.has_releases() && self.host.await_reaction(cx) {
             self.tentative.confirm_releases(cx, state, &self.history);
         }
-        if !is_held && self.release(cx) {
+        if !is_held && self.pacing.release(cx, &mut self.history, &mut self.host) {
             return true;
         }
         if self.history.take_decisions() {
@@ -420,14 +395,8 @@ impl Execution {
         match (receiver, skippable) {
             (_, Some(rank)) => self.history.order.remove(rank),
             (Some(receiver), _) => receiver.receive(cx, state, &self.history),
-            (None, None) => return self.release(cx),
+            (None, None) => return self.pacing.release(cx, &mut self.history, &mut self.host),
         }
-        true
-    }
-
-    fn release(&mut self, cx: &mut Context<'_>) -> bool {
-        let Some((index, entry)) = self.history.release() else { return false };
-        self.host.respond_with(cx, index, *entry);
         true
     }
 

@@ -64,12 +64,6 @@ pub(super) struct History {
     unrequested: (usize, usize),
     waiters: usize,
     waiters_peak: usize,
-    /// True if the last released outcome was that of a wait.
-    follows_wait: bool,
-    /// True if that wait has received a signal.
-    follows_signal: bool,
-    /// When the operation of the last released outcome ended.
-    released_at: i64,
     /// The winner of each race, and the entry of that decision.
     races: BTreeMap<String, (String, Rank)>,
     /// The answer of each patch. Unlike other operations, a patch may be requested again.
@@ -99,8 +93,11 @@ impl History {
     }
 
     fn skip(&mut self, entry: &Entry) {
+        let rank = Rank::of(self.len, entry);
         self.len += 1;
-        if entry.has_received_signal() {
+        if entry.kind == Some(Kind::Limit) && entry.ordered && !entry.is_optional {
+            self.order.reserve(&entry.name, rank);
+        } else if entry.has_received_signal() {
             self.signals.take(&entry.target);
         } else if entry.effect_of_retry() == Some(REPLACES_CHILD) {
             self.retried_children.remove(&entry.name);
@@ -145,8 +142,11 @@ impl History {
         self.order.fix(rank);
     }
 
-    fn on_ended(&mut self, number: u64, entry: Entry) {
-        let rank = Rank::of(number, &entry);
+    fn on_ended(&mut self, number: u64, mut entry: Entry) {
+        let reserved = self.order.take_reserved(&entry.name);
+        let rank = reserved.unwrap_or_else(|| Rank::of(number, &entry));
+        // The function must get past this limit again, to reach the operations that it has to compensate.
+        entry.error.take_if(|_| reserved.is_some() && self.cancelled_at.is_some());
         let arrival = self.signals.on_operation(&entry);
         let is_race = entry.kind == Some(Kind::Race);
         self.undo.on_ended(&entry);
@@ -226,7 +226,10 @@ impl History {
         }
         self.waiters += usize::from(known.waiter.replace(index).is_none());
         self.waiters_peak = self.waiters_peak.max(self.waiters);
-        known.ended.into_iter().for_each(|rank| self.order.add_waiter(rank, name));
+        match known.ended {
+            Some(rank) => self.order.add_waiter(rank, name),
+            None => self.order.await_reserved(name),
+        }
     }
 
     /// Records that the function has received an outcome before its entry was written.
@@ -246,31 +249,10 @@ impl History {
         Some(waiter)
     }
 
-    /// Returns true if a signal may have to reach the function before the next outcome does, because it arrived earlier.
-    /// `awaited` is the arrival of the oldest signal that has a wait. Around other waits, such a wait may yet begin.
-    pub(super) fn may_signal_precede(&self, awaited: Option<u64>) -> bool {
-        let next = self.order.peek().filter(|_| !self.signals.is_empty() && self.order.is_open());
-        next.is_some_and(|(rank, name)| {
-            let is_near_wait = self.follows_wait || self.known[name].kind.is_wait();
-            awaited.is_some_and(|arrival| arrival < rank.0)
-                || is_near_wait && self.is_replayed() && self.signals.precede(rank.0)
-        })
-    }
-
-    /// Returns true if the function has just received a signal, which must decide its races before another branch wakes.
-    pub(super) fn may_race_precede(&self) -> bool {
-        let next = self.order.peek().filter(|_| self.follows_signal && self.order.is_open());
-        next.and_then(|(_, name)| self.known[name].outcome.as_ref())
-            .is_some_and(|it| it.since <= self.released_at)
-    }
-
-    /// Returns true if the branch that was woken last may request a patch that a deploy has added. Its answer must precede
-    /// the next outcome, or the branches would continue in another order than with the old code.
-    pub(super) fn may_patch_precede(&self) -> bool {
-        let next = self.order.peek().filter(|it| !self.is_replayed() && it.0 != Rank::FIRST);
-        // An operation that began after the last outcome needs no check, so sequential code pays nothing.
-        next.and_then(|(_, name)| self.known[name].outcome.as_ref())
-            .is_some_and(|it| it.since < self.released_at || self.waiters > 1)
+    /// Returns the outcome that [`release`](Self::release) would take, with its place.
+    pub(super) fn peek(&self) -> Option<(Rank, &Entry)> {
+        let (rank, name) = self.order.peek()?;
+        Some((*rank, self.known.get(name)?.outcome.as_deref()?))
     }
 
     /// Takes the next outcome that may be released, with the request that waits for it.
@@ -278,11 +260,6 @@ impl History {
         self.order.peek()?;
         let name = self.order.pop()?;
         let outcome = self.known.get_mut(&name)?.outcome.take()?;
-        if self.known[&name].ended != Some(Rank::FIRST) {
-            self.released_at = outcome.at;
-        }
-        self.follows_signal = outcome.has_received_signal();
-        self.follows_wait = outcome.kind.is_some_and(Kind::is_wait);
         Some((self.take_waiter(&name)?, outcome))
     }
 
@@ -321,8 +298,8 @@ impl History {
         self.waiters_peak
     }
 
-    pub(super) fn has_waiters(&self) -> bool {
-        self.waiters > 0
+    pub(super) fn waiters(&self) -> usize {
+        self.waiters
     }
 
     /// Returns the reason why a new operation must not begin.

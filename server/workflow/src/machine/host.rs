@@ -6,8 +6,8 @@
 //! A quick check only establishes that the function has *reacted* to every outcome so far.
 
 use callboard_proto::host::v1::{
-    ForeignWait, WorkflowEmpty, WorkflowIdleCheck, WorkflowResponse, node_frame::Frame,
-    workflow_response::Response,
+    ForeignWait, WorkflowEmpty, WorkflowIdleCheck, WorkflowRequest, WorkflowResponse,
+    node_frame::Frame, workflow_response::Response,
 };
 use callboard_types::Tick;
 
@@ -159,6 +159,22 @@ impl HostLink {
     pub(super) fn wake(&mut self, cx: &mut Context<'_>, index: u32, response: Option<Response>) {
         self.quick = Check::NotSent;
         self.respond(cx, index, response);
+    }
+
+    /// Fails an operation that has no entry.
+    pub(super) fn refuse(&mut self, cx: &mut Context<'_>, request: &WorkflowRequest, stop: Stop) {
+        let error = stop.error_of(&request.name).to_proto();
+        self.wake(cx, request.index, Some(Response::Error(error)));
+    }
+
+    /// Sets the field `eager` of the unsent responses. `is_sequential` is true if no operation is in progress.
+    pub(super) fn set_eager(&mut self, cx: &mut Context<'_>, is_eager: bool, is_sequential: bool) {
+        for frame in &mut cx.changes.frames {
+            if let Frame::WorkflowResponse(response) = frame {
+                response.eager = is_eager;
+                self.is_eager = is_eager && is_sequential;
+            }
+        }
     }
 
     /// Responds with the outcome of an operation.

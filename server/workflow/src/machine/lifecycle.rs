@@ -10,7 +10,7 @@ use crate::{
     context::{Context, Count},
     journal::{Entry, Event, Kind, ON_RETRY, REPEATS_STEP, REPLACES_CHILD},
     message::{Message, Waiter},
-    pending::{Pending, Phase, Stop},
+    pending::{Pending, Stop},
     state::{Blocked, Recorded, RunState, Status, Warning},
     value::{Failure, Value, digest, encode, shortened},
 };
@@ -31,6 +31,7 @@ pub(super) const NOTICE_BYTES_MAX: usize = 1_024;
 /// Encodes the recorded entries into the log, and returns them.
 pub(super) fn append(cx: &mut Context<'_>, state: &mut RunState) -> Vec<Entry> {
     note_entries(cx, state);
+    let is_copy = cx.changes.entries.last().is_some_and(|it| it.event == Event::Forked);
     for entry in &mut cx.changes.entries {
         let is_result = entry.event == Event::Ended && entry.kind != Some(Kind::Signal);
         let overflows = is_result && state.bytes > limits::JOURNAL_BYTES_MAX + OVERFLOW_BYTES_MAX;
@@ -39,7 +40,7 @@ pub(super) fn append(cx: &mut Context<'_>, state: &mut RunState) -> Vec<Entry> {
                 format!("the result of {:?} cannot be stored: the journal is full", entry.name);
             entry.error = Some(Box::new(Failure::new(ErrorKind::InvalidStepResult, text)));
         }
-        if entry.undo && entry.key.is_empty() && entry.kind == Some(Kind::Step) {
+        if entry.undo && !is_copy && entry.kind == Some(Kind::Step) {
             entry.key = digest(&[&state.token, &entry.name]);
         }
         if entry.event == Event::Ended && entry.error.is_none() {
@@ -158,7 +159,7 @@ pub(super) fn signal(
     state.waiting.0.iter_mut().filter(|it| awaits(it)).for_each(|it| it.has_signal = true);
     state.unread_signals += 1;
     state.unread_bytes += value.size();
-    count_unread(&mut state.unread, &entry.name, 1);
+    count_unread(&mut state.unread, &entry.name);
     cx.record(entry);
     if is_needed {
         wake(cx, state);
@@ -223,9 +224,7 @@ pub(super) fn block(cx: &mut Context<'_>, state: &mut RunState, mut blocked: Box
             ". If a signal was invalid, use `callboard workflows retry --skip-signal NAME`";
     }
     // Without an execution, only a straggler's timer would return the permit of an attempt whose host dies.
-    while let Some(at) =
-        state.waiting.0.iter().position(|it| it.state == Phase::Running && it.peer.is_some())
-    {
+    while let Some(at) = state.waiting.0.iter().position(Pending::runs_with_permit) {
         state.stragglers.add_running(cx, &state.token, &mut state.waiting.0[at]);
         state.waiting.lose_attempt(cx, at, true);
     }
@@ -279,9 +278,7 @@ pub(super) fn forget_journal(cx: &mut Context<'_>, state: &mut RunState) {
 
 /// Forgets the operations and returns the permits. A running attempt keeps its permit until it ends.
 fn clear_operations(cx: &mut Context<'_>, state: &mut RunState, cancels_children: bool) {
-    for pending in
-        state.waiting.0.iter_mut().filter(|it| it.state == Phase::Running && it.peer.is_some())
-    {
+    for pending in state.waiting.0.iter_mut().filter(|it| it.runs_with_permit()) {
         state.stragglers.add_running(cx, &state.token, pending);
     }
     state.waiting.clear(cx, cancels_children);

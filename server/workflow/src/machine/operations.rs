@@ -31,8 +31,6 @@ pub(crate) enum Outcome {
     Signal(Value, String, Option<u64>),
     /// The end of a sleep, a tell or a wait for a permit, or the timeout of a wait for a signal.
     Empty,
-    /// The end of a tell that ends a stream.
-    StreamEnded,
     /// The operation has had no effect.
     Rejected(Failure),
     /// The operation has failed, but may have had an effect.
@@ -85,7 +83,6 @@ impl Operations {
                 ..entry
             },
             Outcome::Empty => entry,
-            Outcome::StreamEnded => Entry { repeatable: true, ..entry },
             Outcome::Rejected(mut error) | Outcome::Uncertain(mut error) => {
                 error.metadata.insert("operation".into(), pending.name);
                 entry.with_error(error)

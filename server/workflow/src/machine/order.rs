@@ -29,6 +29,8 @@ pub(super) struct Order {
     unreleased: BTreeMap<Rank, bool>,
     /// The outcomes that have a waiter.
     awaited: BTreeSet<(Rank, String)>,
+    /// The places of the permits that the run must acquire again after a retry or a fork, by the name of their operation.
+    reserved: BTreeMap<String, Rank>,
     /// No outcome may be placed before this one, because a stored decision depends on the order up to here.
     fixed: Rank,
     /// True if outcomes are released in any order.
@@ -40,6 +42,24 @@ impl Order {
         if rank != Rank::FIRST {
             self.unreleased.insert(rank, is_required);
         }
+    }
+
+    /// Keeps the first place of a permit for the permit that replaces it.
+    pub(super) fn reserve(&mut self, name: &str, rank: Rank) {
+        let rank = *self.reserved.entry(name.to_owned()).or_insert(rank);
+        self.add(rank, false);
+        self.fix(rank);
+    }
+
+    /// Holds back the later outcomes, if this operation has a reserved place.
+    pub(super) fn await_reserved(&mut self, name: &str) {
+        if let Some(rank) = self.reserved.get(name) {
+            self.add(*rank, true);
+        }
+    }
+
+    pub(super) fn take_reserved(&mut self, name: &str) -> Option<Rank> {
+        self.reserved.remove(name)
     }
 
     pub(super) fn remove(&mut self, rank: Rank) {

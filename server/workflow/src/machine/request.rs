@@ -6,7 +6,7 @@ use callboard_proto::{
 };
 use callboard_types::{host_settings::RetryPolicy, limits, workflows::SIGNAL_PREFIX};
 
-use super::{lifecycle::warn, sending::limiter_of};
+use super::{sending::limiter_of, waits::check_overlap};
 use crate::{
     context::Context,
     journal::{Entry, Event, Kind, UNDO_PREFIX, label},
@@ -14,6 +14,8 @@ use crate::{
     state::{Blocked, RunState},
     value::{Value, shortened},
 };
+
+const NONCE_BYTES_MAX: usize = 64;
 
 /// Returns the kind and the target of an operation, or `None` for another request.
 pub(super) fn identify(request: &WorkflowRequest) -> Option<(Kind, String)> {
@@ -70,33 +72,6 @@ pub(super) fn repeated_name(name: &str) -> Box<Blocked> {
          item to the name, or use a scope"
     );
     Box::new(Blocked { requested: name.to_owned(), ..*Blocked::new("REPEATED_NAME", text) })
-}
-
-/// Checks a new wait against an earlier one for the same signal, which may have lost a race of the language. The node cannot
-/// see whether the function still reads that one.
-fn check_overlap(
-    cx: &mut Context<'_>,
-    state: &mut RunState,
-    name: &str,
-    signal: &str,
-) -> Result<(), Box<Blocked>> {
-    let has_lost =
-        |it: &&Pending| (it.overtaken || it.outlasted) && !it.is_paused && it.target == signal;
-    let Some(earlier) = state.waiting.iter().find(has_lost) else { return Ok(()) };
-    let text = format!(
-        "{name:?} could miss a signal {signal:?}, because {:?} still waits for it. A race of your language does not stop \
-         its losers. Cancel them, use the workflow's `race` or the signal's timeout, or await the earlier operation again. \
-         If both waits are intended, use two signals",
-        earlier.name
-    );
-    if earlier.overtaken {
-        return Err(Box::new(Blocked {
-            requested: name.to_owned(),
-            ..*Blocked::new("OVERLAPPING_WAITS", text)
-        }));
-    }
-    warn(cx, state, "OVERLAPPING_WAITS", text);
-    Ok(())
 }
 
 /// Returns the fingerprint of a step's arguments, or an empty text if it has none.
@@ -164,8 +139,8 @@ pub(super) fn admit(
         );
         return Err(Blocked::new("INVALID_OPERATION", text));
     }
-    if kind == Kind::Signal {
-        check_overlap(cx, state, &request.name, &target)?;
+    if let Some(Request::Signal(wait)) = &request.request {
+        check_overlap(cx, state, &request.name, wait)?;
     }
     state.operations += 1;
     if !kind.is_wait() {
@@ -208,6 +183,9 @@ fn problem(request: &WorkflowRequest, undoing: &str) -> Result<(), String> {
         return Err(format!("names that begin with {UNDO_PREFIX} are reserved"));
     }
     match &request.request {
+        Some(Request::Step(step)) if step.nonce.len() > NONCE_BYTES_MAX => {
+            Err(format!("its nonce may have at most {NONCE_BYTES_MAX} bytes"))
+        }
         Some(Request::Step(step)) => step.limit.as_ref().map_or(Ok(()), check_limit),
         Some(Request::Permit(limit)) => check_limit(limit),
         Some(Request::Signal(wait)) => check_signal_name(&wait.signal),

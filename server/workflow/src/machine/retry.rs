@@ -20,6 +20,9 @@ pub(super) fn retry(
     if let Some(name) = &options.skip_signal {
         cx.record(Entry { by: by.to_owned(), ..skip_signal(state, name)? });
     } else if state.status == Status::Failed {
+        if !options.force {
+            check_format_1(state)?;
+        }
         return reopen(cx, state, options, by);
     } else {
         state.check_unfinished()?;
@@ -53,6 +56,19 @@ pub(super) fn retry(
 
 fn conflict(text: String, operation: &str) -> CallError {
     CallError::new(ErrorKind::RunConflict, text).with("operation", operation)
+}
+
+/// Format 1 does not store what a function did after its error. The journal's length shows whether it did anything.
+fn check_format_1(state: &RunState) -> Result<(), CallError> {
+    /// The operation's error, and the function's failure.
+    const FAILURE_ENTRIES: u64 = 2;
+    let has_continued = state.retry_from().is_some_and(|it| it + FAILURE_ENTRIES < state.entries);
+    if state.repair.is_some() || !has_continued {
+        return Ok(());
+    }
+    let text = "the run failed before release 0.3.0, and may have run further operations after its error, such as a refund. \
+                Check its timeline with `callboard workflows describe`, and then use `callboard workflows retry --force`";
+    Err(CallError::new(ErrorKind::RunConflict, text))
 }
 
 /// Checks that the errors from the entry `from` on can be discarded without force.

@@ -23,6 +23,8 @@ use crate::{
 
 /// The metadata entry with which the node marks a tell that ends a resumable stream.
 pub const ENDS_STREAM_ENTRY: &str = "callboard-ends-stream";
+/// The metadata entry with which a host marks a call whose effect a retry of the run reverses.
+const REPEATABLE_ENTRY: &str = "workflow-repeatable";
 /// The entries of a run's metadata that its calls and children inherit.
 const INHERITED: [&str; 4] = [PRINCIPAL_ENTRY, "traceparent", "tracestate", "baggage"];
 
@@ -114,6 +116,8 @@ pub(super) fn send(
     let mut metadata: Metadata = call.metadata.clone().into_iter().collect();
     metadata.remove(PRINCIPAL_ENTRY);
     let ends_stream = metadata.remove(ENDS_STREAM_ENTRY).is_some();
+    pending.repeatable =
+        metadata.remove(REPEATABLE_ENTRY).is_some() || ends_stream && pending.kind == Kind::Tell;
     for (name, value) in INHERITED.iter().filter_map(|name| history.metadata.get_key_value(*name)) {
         metadata.entry(name.clone()).or_insert_with(|| value.clone());
     }
@@ -135,7 +139,7 @@ pub(super) fn send(
     };
     cx.changes.calls.push(outgoing);
     if pending.kind == Kind::Tell {
-        state.waiting.end(cx, at, if ends_stream { Outcome::StreamEnded } else { Outcome::Empty });
+        state.waiting.end(cx, at, Outcome::Empty);
     }
 }
 

@@ -7,9 +7,9 @@ use crate::{journal::Entry, state::RunState, value::Value};
 /// The maximum number of names for which a run's state counts the unread signals.
 const COUNTED_NAMES_MAX: usize = 64;
 
-pub(super) fn count_unread(counts: &mut BTreeMap<String, u32>, name: &str, count: u32) {
+pub(super) fn count_unread(counts: &mut BTreeMap<String, u32>, name: &str) {
     if counts.len() < COUNTED_NAMES_MAX || counts.contains_key(name) {
-        *counts.entry(name.to_owned()).or_default() += count;
+        *counts.entry(name.to_owned()).or_default() += 1;
     }
 }
 

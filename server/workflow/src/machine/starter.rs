@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use callboard_proto::host::v1::{
-    StepAttempt, StepOperation, workflow_request::Request, workflow_response::Response,
+    StepAttempt, StepOperation, StepUpdate, workflow_request::Request, workflow_response::Response,
 };
 use callboard_types::{CallError, limits};
 
@@ -46,6 +46,12 @@ impl Starter {
 
     pub(super) fn remove(&mut self, name: &str) {
         self.requests.remove(name);
+    }
+
+    /// Returns true if this execution has sent the request that the update reports as unstarted.
+    pub(super) fn has_request(&self, update: &StepUpdate) -> bool {
+        let request = self.requests.get(&update.name).map(|it| &it.0);
+        matches!(request, Some(Request::Step(step)) if step.nonce == update.unstarted)
     }
 
     /// Returns the position of an operation that [`start`](Self::start) would advance.
@@ -150,6 +156,7 @@ fn count_attempt(
     pending.attempts += 1;
     pending.single_attempt = attempts_max == 1;
     pending.execution = if step.sends_updates { execution } else { 0 };
+    pending.nonce.clone_from(&step.nonce);
     pending.disconnect = None;
     pending.timeout_ms = match step.timeout_ms {
         0 => limits::STEP_TIMEOUT_DEFAULT_MS,
@@ -177,6 +184,7 @@ fn take_over(
     match (unclaimed.take(&pending.name), eager_execution) {
         _ if step.started => return false,
         (Some(mut update), _) => {
+            pending.nonce.clear();
             pending.execution = update.execution;
             // A refused checkpoint leaves a warning.
             let _ = store_checkpoint(cx, state, at, &mut update);
@@ -185,6 +193,7 @@ fn take_over(
             }
         }
         (None, Some(execution)) => {
+            pending.nonce.clear();
             pending.execution = execution;
             pending.disconnect = Some(Disconnect::Crashed);
         }

@@ -11,7 +11,7 @@ use super::{history::History, sending::release_permit};
 use crate::{
     context::Context,
     journal::{Entry, Event, Kind},
-    pending::{Pending, Stop},
+    pending::Stop,
     state::RunState,
 };
 
@@ -44,9 +44,7 @@ impl Tentative {
     }
 
     pub(super) fn has_lost(&self, name: &str) -> bool {
-        self.races
-            .iter()
-            .any(|(race, winner, _)| branch_of(name, race).is_some_and(|it| it != winner))
+        self.races.iter().any(|(race, winner, _)| is_loser(name, race, winner))
     }
 
     pub(super) fn add_winner(&mut self, race: String, winner: String, before: u64, now: Tick) {
@@ -107,12 +105,17 @@ impl Tentative {
                 before: *before,
                 ..entry
             });
-            let has_lost = |it: &Pending| branch_of(&it.name, race).is_some_and(|it| it != winner);
-            state.waiting.stop(cx, Stop::Abandoned, |it| has_lost(it) && !it.shielded);
+            state
+                .waiting
+                .stop(cx, Stop::Abandoned, |it| is_loser(&it.name, race, winner) && !it.shielded);
         }
         state.waiting.stop(cx, Stop::Abandoned, |it| abandoned.contains(&it.name));
         races.into_iter().map(|(race, ..)| race).collect()
     }
+}
+
+fn is_loser(name: &str, race: &str, winner: &str) -> bool {
+    branch_of(name, race).is_some_and(|it| it != winner)
 }
 
 fn branch_of<'a>(name: &'a str, race: &str) -> Option<&'a str> {

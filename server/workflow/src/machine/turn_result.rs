@@ -5,6 +5,9 @@ use callboard_proto::types::v1::CallError;
 use super::{compensation, ending::End, execution::Execution};
 use crate::{context::Context, state::RunState, value::Value};
 
+/// The metadata entry with which a proxy reports that its endpoint has disconnected.
+const DISCONNECTED_ENTRY: &str = "hostDisconnected";
+
 pub(super) fn end_of(
     cx: &mut Context<'_>,
     state: &mut RunState,
@@ -28,6 +31,9 @@ pub(super) fn end_of(
             let mut missing = compensation::missing(&undo.of);
             missing.exception = blocked.exception;
             return End::Blocked(missing);
+        }
+        Err(Ok(End::Lost(cause))) if cause.metadata.contains_key(DISCONNECTED_ENTRY) => {
+            return End::Crashed(execution.busy_ms(cx.now.tick));
         }
         Err(Ok(end)) => return end,
         _ if let Some(mismatch) = execution.mismatch() => return End::Blocked(mismatch),

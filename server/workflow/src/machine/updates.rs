@@ -6,7 +6,14 @@ use callboard_proto::host::v1::{StepReport, StepUpdate, StepUpdateResult, step_r
 use callboard_types::{ErrorKind, limits};
 use prost::Message as _;
 
-use super::{execution::Execution, foreign, history::History, lifecycle, reports};
+use super::{
+    execution::Execution,
+    foreign,
+    history::History,
+    lifecycle,
+    operations::Outcome::{Rejected, Uncertain},
+    reports,
+};
 use crate::{
     context::Context,
     journal::{Entry, Event},
@@ -75,6 +82,14 @@ pub(super) fn apply(
     }
     let has_ended = update.report.is_some();
     let operation = state.waiting.position(&update.name).filter(|_| is_current);
+    if !update.unstarted.is_empty() {
+        // Until the node notices the end of that turn, it may still start the attempt.
+        let is_in_turn = execution.is_some_and(|it| it.starter.has_request(&update));
+        if let Some(at) = operation.filter(|_| !is_in_turn) {
+            on_unstarted(cx, state, at, &update.unstarted);
+        }
+        return result(false, !is_in_turn);
+    }
     let latest = operation.filter(|at| {
         let pending = &state.waiting.0[*at];
         (pending.execution, pending.attempts) == (update.execution, update.attempt)
@@ -128,6 +143,23 @@ pub(super) fn store_checkpoint(
     state.waiting.0[at].checkpoint_at = Some(cx.now.wall);
     cx.changes.must_save = true;
     Ok(())
+}
+
+/// Takes back a single attempt that has never reached its host. The step keeps its permit.
+fn on_unstarted(cx: &mut Context<'_>, state: &mut RunState, at: usize, nonce: &str) {
+    let pending = &mut state.waiting.0[at];
+    if pending.nonce != nonce || pending.state != Phase::Running || !pending.single_attempt {
+        return;
+    }
+    pending.nonce.clear();
+    pending.state = Phase::Ready;
+    pending.attempts = pending.attempts.saturating_sub(1);
+    match pending.stop {
+        Some(stop) if pending.attempts == 0 => state.waiting.end(cx, at, Rejected(stop.error())),
+        Some(stop) => state.waiting.end(cx, at, Uncertain(stop.error())),
+        None => {}
+    }
+    lifecycle::wake(cx, state);
 }
 
 /// A detached attempt times out only here, because it may have ended in time while the run had no owner.

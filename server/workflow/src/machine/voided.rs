@@ -11,12 +11,18 @@ pub(super) fn find(entries: &mut [Entry]) -> BTreeSet<u64> {
     let mut skipped_from = u64::MAX;
     let mut has_lost_permits = false;
     let mut voided = BTreeSet::new();
+    let mut limits = BTreeSet::new();
     let mut retried = Vec::new();
     for (at, entry) in entries.iter_mut().enumerate().rev() {
         let number = at as u64;
         // A retried run has released its permits, and a fork never had them.
         has_lost_permits |= matches!(entry.event, Event::Retried | Event::Forked);
-        voided.extend((has_lost_permits && entry.kind == Some(Kind::Limit)).then_some(number));
+        if entry.kind == Some(Kind::Limit) {
+            // A request that had failed keeps its error, unless a node of release 0.2.0 has repeated it.
+            let is_last = limits.insert(entry.name.clone());
+            let stays = is_last && entry.ordered && entry.error.is_some();
+            voided.extend((has_lost_permits && !stays).then_some(number));
+        }
         entry.is_optional = number > skipped_from && entry.kind.is_some_and(Kind::is_wait);
         match entry.event {
             Event::Retried => retried_from = retried_from.min(entry.from),
@@ -49,7 +55,7 @@ struct Failures {
 }
 
 impl Failures {
-    /// Returns true if the next entry is an error, a race that an error has decided, or the end of a stream.
+    /// Returns true if the next entry is an error, a race that an error has decided, or a repeatable operation.
     fn include(&mut self, entry: &Entry) -> bool {
         match entry.event {
             Event::Retried => *self = Self::default(),

@@ -1,7 +1,10 @@
 //! Chooses the wait that receives the next signal.
 
+use callboard_proto::host::v1::SignalOperation;
+
 use super::{
     history::History,
+    lifecycle::warn,
     operations::{Operations, Outcome},
     signals::Signals,
 };
@@ -9,7 +12,7 @@ use crate::{
     context::Context,
     journal::Kind,
     pending::{Pending, Stop},
-    state::RunState,
+    state::{Blocked, RunState},
 };
 
 /// A wait whose signal has arrived.
@@ -27,16 +30,41 @@ pub(super) fn next_receiver(operations: &mut Operations, signals: &Signals) -> O
     let candidates = waits.filter_map(|(at, wait)| {
         let arrival = signals.arrival(&wait.target).filter(|_| !wait.is_paused);
         wait.has_signal = arrival.is_some();
-        Some(Receiver { at, arrival: arrival? })
+        Some((arrival?, wait.superseded, at))
     });
-    let oldest = candidates.min_by_key(|it| it.arrival)?;
-    let first = &operations.0[oldest.at];
-    if !first.outlasted {
-        return Some(oldest);
+    candidates.min().map(|(arrival, _, at)| Receiver { at, arrival })
+}
+
+/// Checks a new wait against an earlier one for the same signal, which may have lost a race of the language.
+pub(super) fn check_overlap(
+    cx: &mut Context<'_>,
+    state: &mut RunState,
+    name: &str,
+    wait: &SignalOperation,
+) -> Result<(), Box<Blocked>> {
+    if wait.may_follow_loser == Some(false) {
+        return Ok(());
     }
-    // The earlier waits have probably lost races of the language.
-    let at = operations.0.iter().rposition(|it| it.has_signal && it.target == first.target)?;
-    Some(Receiver { at, ..oldest })
+    let signal = &wait.signal;
+    let is_rival = |it: &Pending| it.kind == Kind::Signal && it.target == *signal && !it.is_paused;
+    let loser = state.waiting.iter().find(|it| is_rival(it) && (it.overtaken || it.outlasted));
+    let Some(loser) = loser else { return Ok(()) };
+    let text = format!(
+        "{name:?} could miss a signal {signal:?}, because {:?} still waits for it. A race of your language does not stop \
+         its losers. Cancel them, use the workflow's `race` or the signal's timeout, or await the earlier operation again. \
+         If both waits are intended, use two signals",
+        loser.name
+    );
+    if loser.overtaken {
+        let mut blocked = Blocked::new("OVERLAPPING_WAITS", text);
+        name.clone_into(&mut blocked.requested);
+        return Err(blocked);
+    }
+    warn(cx, state, "OVERLAPPING_WAITS", text);
+    if wait.may_follow_loser() {
+        state.waiting.0.iter_mut().filter(|it| is_rival(it)).for_each(|it| it.superseded = true);
+    }
+    Ok(())
 }
 
 impl Receiver {

@@ -5,7 +5,7 @@ use callboard_proto::{
         StepOperation, StepReport, StepUpdate, StepUpdateResult, workflow_request::Request,
         workflow_response::Response,
     },
-    types::v1::RetryPolicy,
+    types::v1::{CallError, Retry, RetryPolicy},
 };
 use callboard_types::limits;
 use callboard_workflow::{Message, Phase};
@@ -124,4 +124,36 @@ fn a_body_that_hangs_delays_the_next_attempt_for_a_limited_time() {
     pass(&mut flow, 1);
     let responses = flow.after_crash().request("a", step(2, 1_000));
     assert!(matches!(&responses[..], [(_, Some(Response::Attempt(it)))] if it.number == 2));
+}
+
+#[test]
+fn only_the_host_that_was_given_an_attempt_can_report_it_as_unstarted() {
+    let once = |nonce: &str| match step(1, 0) {
+        Request::Step(step) => Request::Step(StepOperation { nonce: nonce.into(), ..step }),
+        other => other,
+    };
+    let mut flow = Fixture::start();
+    flow.request("a", once("first"));
+    let mut flow = flow.after_crash();
+    flow.request("a", once("waiting"));
+    let mut flow = flow.after_crash();
+    flow.request("a", once("last"));
+    let mut report = |nonce: &str| {
+        let token = flow.run.state().token.clone();
+        let update =
+            StepUpdate { token, name: "a".into(), unstarted: nonce.into(), ..Default::default() };
+        flow.apply(|run, cx| assert!(run.on_update(cx, update).done))
+    };
+    assert_eq!(report("waiting"), []);
+    assert!(matches!(&report("first")[..], [(_, Some(Response::Attempt(it)))] if it.number == 1));
+    assert_eq!(report("first"), []);
+}
+
+#[test]
+fn the_disconnect_of_an_endpoint_counts_as_a_crash() {
+    let mut flow = Fixture::start();
+    let metadata = [("hostDisconnected".to_owned(), "true".to_owned())].into();
+    let error = CallError { retry: Retry::Safe.into(), metadata, ..CallError::default() };
+    flow.apply(|run, cx| run.on_result(cx, Err(error), String::new()));
+    assert_eq!(serde_json::json!(flow.run.state())["crashes"], 2);
 }

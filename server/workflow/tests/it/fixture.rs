@@ -36,7 +36,7 @@ pub(crate) fn report(text: &str) -> Request {
 }
 
 pub(crate) fn signal(name: &str) -> Request {
-    Request::Signal(SignalOperation { signal: name.into(), timeout_ms: None })
+    Request::Signal(SignalOperation { signal: name.into(), ..Default::default() })
 }
 
 pub(crate) fn value(name: &str, text: &str) -> (String, Option<Response>) {

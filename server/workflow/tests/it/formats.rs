@@ -45,6 +45,7 @@ fn a_stored_run_continues_and_compensates() {
 fn every_field_of_format_2_is_kept() {
     let state = r##"{"status":"blocked","startedAt":5,"operations":2,"entries":4,"bytes":400,"token":"t","inputHash":"",
     "waiting":[{"name":"a","kind":"step","state":"running","since":6,"number":1,"outlasted":true,"hasSignal":true,
+    "superseded":true,"nonce":"n","repeatable":true,
     "execution":2,"timeoutAt":9,"timeoutMs":3,"disconnect":"crashed","checkpoint":{"json":7},"checkpointAt":8,
     "invalidResult":"large","arguments":"#1f","ordered":true,"afterError":2}],
     "blocked":{"reason":"HOST_FAILED","message":"m","since":7,"builds":[3]},"unread":{"go":1},"permitTickets":{"slot":"t-1"},
@@ -77,5 +78,16 @@ fn values_are_stored_exactly() {
             Value(Payload { content_type: content_type.into(), type_url: String::new(), data });
         let stored = serde_json::to_vec(&given).unwrap();
         assert_eq!(serde_json::from_slice::<Value>(&stored).unwrap(), given);
+    }
+}
+
+#[test]
+fn a_run_of_format_1_that_continued_after_its_error_is_retried_only_by_force() {
+    for (entries, force, is_retried) in [(4, false, true), (5, false, false), (5, true, true)] {
+        let state = serde_json::json!({"status": "failed", "startedAt": 5, "operations": 2, "entries": entries,
+            "bytes": 400, "token": "t", "inputHash": "", "failedFrom": 2});
+        let mut run = callboard_workflow::Run::load(serde_json::from_value(state).unwrap());
+        let options = serde_json::from_value(serde_json::json!({"force": force})).unwrap();
+        assert_eq!(run.retry(&mut crate::fixture::context(0), &options, "").is_ok(), is_retried);
     }
 }

@@ -1,7 +1,8 @@
 //! The order of a replay, races, and suspension.
 
 use callboard_proto::host::v1::{
-    WorkflowFinish, workflow_finish, workflow_request::Request, workflow_response::Response,
+    SignalOperation, WorkflowFinish, workflow_finish, workflow_request::Request,
+    workflow_response::Response,
 };
 
 use crate::fixture::{Fixture, report, signal, step, value};
@@ -232,4 +233,17 @@ fn a_replay_does_not_refuse_a_dropped_operation_before_the_winner() {
     flow.request("r/b/s", Request::Abandon(Default::default()));
     flow.run_step("later", "");
     assert_eq!(flow.after_crash().request("r/b/s", step()), []);
+}
+
+#[test]
+fn a_later_wait_comes_first_only_if_the_host_suspects_a_loser() {
+    for (may_follow_loser, receiver) in [(None, "1"), (Some(false), "1"), (Some(true), "2")] {
+        let mut flow = Fixture::start();
+        flow.request("1", signal("stop"));
+        flow.run_step("a", "");
+        let wait = SignalOperation { signal: "stop".into(), timeout_ms: None, may_follow_loser };
+        flow.request("2", Request::Signal(wait));
+        assert_eq!(flow.send("stop", "x"), [value(receiver, "x")]);
+        assert_eq!(flow.run.state().warnings.is_empty(), may_follow_loser == Some(false));
+    }
 }

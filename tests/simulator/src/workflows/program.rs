@@ -59,7 +59,11 @@ impl Program {
         let request = match rng.below(if depth == 0 { 9 } else { 24 }) {
             0..=2 => step(rng.chance(400)),
             3 => Request::Sleep(SleepOperation { duration_ms: rng.between(0, 4_000), until_ms: 0 }),
-            4 => Request::Signal(SignalOperation { signal: "go".into(), timeout_ms: Some(3_000) }),
+            4 => Request::Signal(SignalOperation {
+                signal: "go".into(),
+                timeout_ms: Some(3_000),
+                may_follow_loser: None,
+            }),
             5 | 6 => Request::Call(call("Wallet", "w", "add", None)),
             7 => Request::Call(call("Wallet", "w", "peek", None)),
             8 if rng.chance(600) => return Self::Fail,

@@ -1,0 +1,63 @@
+//! Decides whether the next outcome must wait until the function has reacted to the previous one.
+//!
+//! Each such wait costs a round trip, so it applies only where the reaction can put another outcome first.
+
+use super::{history::History, host::HostLink, order::Rank};
+use crate::{context::Context, journal::Kind};
+
+/// Describes the outcome that was released last.
+#[derive(Debug, Default)]
+pub(super) struct Pacing {
+    follows_wait: bool,
+    /// True if that wait has received a signal.
+    follows_signal: bool,
+    /// When its operation ended.
+    ended_at: i64,
+}
+
+impl Pacing {
+    /// Returns true if a signal may have to reach the function before the next outcome does, because it arrived earlier.
+    /// `awaited` is the arrival of the oldest signal that has a wait. Around other waits, such a wait may yet begin.
+    pub(super) fn may_signal_precede(&self, history: &History, awaited: Option<u64>) -> bool {
+        if history.signals.is_empty() || !history.order.is_open() {
+            return false;
+        }
+        let Some((rank, next)) = history.peek() else { return false };
+        let is_near_wait = self.follows_wait || next.kind.is_some_and(Kind::is_wait);
+        awaited.is_some_and(|arrival| arrival < rank.0)
+            || is_near_wait && history.is_replayed() && history.signals.precede(rank.0)
+    }
+
+    /// Returns true if the function has just received a signal, which must decide its races before another branch wakes.
+    pub(super) fn may_race_precede(&self, history: &History) -> bool {
+        self.follows_signal
+            && history.order.is_open()
+            && history.peek().is_some_and(|(_, next)| next.since <= self.ended_at)
+    }
+
+    /// Returns true if the branch that was woken last may request a patch that a deploy has added. Its answer must precede
+    /// the next outcome, or the branches would continue in another order than with the old code.
+    pub(super) fn may_patch_precede(&self, history: &History) -> bool {
+        let next = history.peek().filter(|it| !history.is_replayed() && it.0 != Rank::FIRST);
+        // An operation that began after the last outcome needs no check, so sequential code pays nothing.
+        next.is_some_and(|(_, next)| next.since < self.ended_at || history.waiters() > 1)
+    }
+
+    /// Sends the next outcome to the function. Returns false if there is none.
+    pub(super) fn release(
+        &mut self,
+        cx: &mut Context<'_>,
+        history: &mut History,
+        host: &mut HostLink,
+    ) -> bool {
+        let is_ordered = history.order.peek().is_some_and(|it| it.0 != Rank::FIRST);
+        let Some((index, outcome)) = history.release() else { return false };
+        if is_ordered {
+            self.ended_at = outcome.at;
+        }
+        self.follows_signal = outcome.has_received_signal();
+        self.follows_wait = outcome.kind.is_some_and(Kind::is_wait);
+        host.respond_with(cx, index, *outcome);
+        true
+    }
+}

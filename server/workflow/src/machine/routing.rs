@@ -1,0 +1,64 @@
+//! Decides what happens to the request for an operation, from the journal alone.
+
+use callboard_proto::host::v1::{
+    WorkflowRequest, workflow_request::Request, workflow_response::Response,
+};
+
+use super::{
+    history::History,
+    request::{has_capacity, is_journal_full, journal_full, repeated_name},
+};
+use crate::{
+    journal::Kind,
+    pending::Stop,
+    state::{Blocked, RunState},
+};
+
+pub(super) enum Route {
+    /// The operation has begun in an earlier execution.
+    Replay {
+        was_refused: bool,
+    },
+    /// The outcome is known, and needs no entry.
+    Answer(Response),
+    Refuse(Stop),
+    /// The request is routed again when the execution has advanced.
+    Defer,
+    /// The operation is new. It has a stop if the host has started a step that the node would have refused.
+    Begin(Option<Stop>),
+    Block(Box<Blocked>),
+}
+
+/// `may_start` is true if the execution may begin operations that have an effect.
+pub(super) fn route(
+    state: &RunState,
+    history: &History,
+    request: &WorkflowRequest,
+    kind: Kind,
+    may_start: bool,
+) -> Route {
+    let name = &request.name;
+    let known = history.get(name);
+    let refusal = history.refusal(name, request.shielded);
+    let has_started = matches!(&request.request, Some(Request::Step(step)) if step.started);
+    match (kind, known) {
+        (_, Some(known)) if !known.is_requested => Route::Replay { was_refused: known.is_refused },
+        (Kind::Race, None) if is_journal_full(state) => Route::Block(journal_full()),
+        (Kind::Race, _) if known.is_none_or(|known| known.kind == kind) => {
+            let winner = history.winner(name).map(|it| Response::Winner(it.to_owned()));
+            winner.map_or(Route::Defer, Route::Answer)
+        }
+        (Kind::Patch, _) if let Some(is_new) = history.patch(name) => {
+            Route::Answer(Response::Patched(is_new))
+        }
+        _ if let Some(stop) = refusal.filter(|_| !has_started && kind != Kind::Patch) => {
+            Route::Refuse(stop)
+        }
+        (_, Some(_)) => Route::Block(repeated_name(name)),
+        (Kind::Limit, None) if history.will_refuse(name, request.shielded) => Route::Defer,
+        // New code may add these in front of stored operations.
+        (Kind::Limit | Kind::Patch, None) => Route::Begin(refusal),
+        _ if has_capacity(state) && (has_started || may_start) => Route::Begin(refusal),
+        _ => Route::Defer,
+    }
+}
