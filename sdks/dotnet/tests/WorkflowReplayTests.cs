@@ -22,11 +22,12 @@ internal static class WorkflowReplayTests
         Equal("", await WarningsAsync(node));
     }
 
-    public static async Task AWaitThatHasLostWhenAnyLeavesTheSignal()
+    public static async Task AReplacedLoserOfWhenAnyLeavesTheSignal()
     {
         await using var node = await StartAsync(async (wf, _) =>
         {
-            await Task.WhenAny(wf.Scope("early").SignalAsync<string>("paid"), wf.StepAsync("work", _ => Task.CompletedTask));
+            await Task.WhenAny(wf.Scope("first").SignalAsync<string>("paid"), wf.StepAsync("work", _ => Task.CompletedTask));
+            await Task.WhenAny(wf.Scope("second").SignalAsync<string>("paid"), wf.StepAsync("more", _ => Task.CompletedTask));
             await wf.SleepAsync("pause", Day);
             return await wf.SignalAsync<string>("paid");
         });
@@ -34,6 +35,44 @@ internal static class WorkflowReplayTests
         await Run(node).SignalAsync("paid", "card");
         await node.AdvanceAsync(2 * Day);
         Equal("card", await Run(node).ResultAsync());
+        Contains("has replaced it", await WarningsAsync(node));
+    }
+
+    public static async Task APolledLoserOfWhenAnyReceivesItsSignalAndALaterWaitWarns()
+    {
+        await using var node = await StartAsync(async (wf, _) =>
+        {
+            var early = wf.Scope("early").SignalAsync<string>("paid");
+            await Task.WhenAny(early, wf.StepAsync("work", _ => Task.CompletedTask));
+            await wf.SleepAsync("pause", Day);
+            var polled = early.IsCompleted ? await early : "nothing";
+            await wf.SignalAsync<string>("paid", Day);
+            return polled;
+        });
+        await node.SettleAsync();
+        await Run(node).SignalAsync("paid", "card");
+        await node.SettleAsync();
+        Equal("", await WarningsAsync(node));
+        await node.AdvanceAsync(3 * Day);
+        Equal("card", await Run(node).ResultAsync());
+        Contains("may have missed a signal", await WarningsAsync(node));
+    }
+
+    public static async Task ANativeSleepInAParallelBranchOnlyWarns()
+    {
+        await using var node = await StartAsync(async (wf, _) =>
+        {
+            async Task PayLate()
+            {
+                await Task.Delay(300);
+                await wf.TellAsync("pay", wf.Actor(nameof(Function), wf.Id).Call<object?>("signal.paid", "card"));
+            }
+            var payment = wf.SignalAsync<string>("paid");
+            await Task.WhenAll(payment, PayLate());
+            return await payment;
+        });
+        Equal("card", await Run(node).ResultAsync());
+        Contains("FOREIGN_WAIT", await WarningsAsync(node));
     }
 
     public static async Task NativeTasksReplayInOrderAndWarn()

@@ -10,6 +10,8 @@ internal sealed record IdleCheck(uint Number, bool Quick);
 
 internal sealed record UndoOrder(string Of, string Name, bool Completed, JsonElement Value, string? IdempotencyKey)
 {
+    internal string? StepKey => IdempotencyKey is "" ? null : IdempotencyKey;
+
     public Maybe<T> Result<T>() => Completed ? new(true, JsonCodec.Read<T>(Value, "result")) : default;
 }
 

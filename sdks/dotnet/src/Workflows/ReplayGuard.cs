@@ -9,6 +9,7 @@ internal sealed class ReplayGuard(RequestChannel requests)
 {
     private const string ForeignWait = "FOREIGN_WAIT";
     private const string NativeConcurrency = "NATIVE_CONCURRENCY";
+    private const string OverlappingWaits = "OVERLAPPING_WAITS";
     private const string TimerClass = "TimerQueue";
     private const string Remedy = "depends on an event that a replay cannot repeat. Use SleepAsync, RaceAsync or the operation's timeout, or a step.";
 
@@ -54,6 +55,8 @@ internal sealed class ReplayGuard(RequestChannel requests)
     public void OnNativeCall(string subject) => Warn(NativeConcurrency, () =>
         $"{subject} at {ApplicationCall().Place} runs outside the workflow's scheduler, so a replay may run it in another order. "
         + "Outside a step, avoid Task.Run, Parallel, CancelAsync and ConfigureAwait(false).");
+
+    public void OnOverlap(string problem) => Warn(OverlappingWaits, () => $"{problem} Use RaceAsync or the signal's timeout, or cancel the loser.");
 
     /// <summary>Blocks the run, and returns true, if a native timer has won a race that an operation would win in a replay.</summary>
     public bool BlocksNextOperation()

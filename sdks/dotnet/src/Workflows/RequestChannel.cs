@@ -42,7 +42,8 @@ internal sealed class RequestChannel
 
     public RequestChannel(Turn turn, Callbacks callbacks, Action<string, Exception?> log)
     {
-        (_callbacks, _log, _guard, Signals) = (callbacks, log, new(this), new(this));
+        (_callbacks, _log, _guard) = (callbacks, log, new(this));
+        Signals = new(this, _guard);
         Scheduler = new(_guard, Signals.Review);
         IsExtended = turn.Execution!.ProtocolMinor >= ExtendedMinor;
     }

@@ -143,7 +143,7 @@ public sealed class WorkflowContext
     private async Task<T> RunStepAsync<T>(
         string name, JsonElement arguments, Func<StepAttempt, Task<T>> body, Func<Maybe<T>, StepAttempt, Task>? undo, StepOptions? options)
     {
-        Task Compensate(UndoOrder order) => Root.StepAsync(order.Name, attempt => undo(order.Result<T>(), attempt with { StepKey = order.IdempotencyKey }));
+        Task Compensate(UndoOrder order) => Root.StepAsync(order.Name, attempt => undo(order.Result<T>(), attempt with { StepKey = order.StepKey }));
         Task<object> Attempt(AttemptOrder order) => _execution.NewAttempt(Prefix + name, order).RunAsync(body);
         var step = NewOperation(name, "step", (options ?? new()).Describe(arguments)) with { Attempt = Attempt };
         return JsonCodec.Read<T>((await _execution.RequestAsync(step, undo is null ? null : Compensate)).Value, "result");
@@ -151,9 +151,15 @@ public sealed class WorkflowContext
 
     private Task<T> WaitAsync<T>(string name, TimeSpan? timeout, Func<WorkflowResponse, T> convert)
     {
-        async Task<T> Receive() =>
-            convert(await RequestAsync(name, "signal", new { Signal = name, TimeoutMs = timeout is null ? null : (long?)Times.DelayMs(timeout) }));
-        return _execution.Requests.Signals.Add(Prefix + name, Receive());
+        async Task<WorkflowResponse> Request() => await RequestAsync(name, "signal", new
+        {
+            Signal = name,
+            TimeoutMs = timeout is null ? null : (long?)Times.DelayMs(timeout),
+            MayFollowLoser = _execution.Requests.IsExtended ? (bool?)SignalWaits.MayMissLosers : null,
+        });
+        var response = Request();
+        async Task<T> Receive() => convert(await response);
+        return _execution.Requests.Signals.Add(Prefix + name, name, response, Receive());
     }
 
     private void Post(string method, string name, string kind, object content)
