@@ -39,6 +39,27 @@ defmodule Callboard.ReplayTest do
       step!(wf, :after, fn -> 7 end)
     end
 
+    def run(wf, "parallel sleep") do
+      late = fn ->
+        Process.sleep(500)
+        cast!(wf, :send, {Flow, wf.id}, {"signal.item", 7})
+      end
+
+      hd(Task.await_many([Task.async(fn -> signal!(wf, :item) end), Task.async(late)], :infinity))
+    end
+
+    def run(wf, "first sleep") do
+      item = Branch.async(wf, fn -> signal!(wf, :item) end)
+      Branch.await_first([item, Branch.async(wf, fn -> Process.sleep(1_000) end)])
+      now!(wf, :late)
+    end
+
+    def run(wf, "loser") do
+      early = Branch.async(wf, fn -> signal!(scope(wf, :early), :item) end)
+      Branch.await_first([early, Branch.async(wf, fn -> step!(wf, :work, fn -> 1 end) end)])
+      signal!(wf, :item, timeout: 1)
+    end
+
     def run(wf, "message") do
       waiter = Branch.async(wf, fn -> receive do: ({:value, value} -> value) end)
       send(waiter.pid, {:value, step!(wf, :value, fn -> 7 end)})
@@ -148,6 +169,21 @@ defmodule Callboard.ReplayTest do
   test "a native sleep only causes a warning", %{run: run} do
     assert Run.run(run, "sleep") == {:ok, 7}
     assert [%{"reason" => "FOREIGN_WAIT", "message" => "Process.sleep at " <> _}] = warnings(run)
+  end
+
+  test "a native sleep in a parallel task only causes a warning", %{run: run} do
+    assert Run.run(run, "parallel sleep") == {:ok, 7}
+    assert Enum.any?(warnings(run), &(&1["reason"] == "FOREIGN_WAIT"))
+  end
+
+  test "a native sleep that wins against an operation blocks the run", %{run: run} do
+    assert blocked(run, "first sleep") =~ "Process.sleep"
+  end
+
+  test "a wait behind a losing branch causes a warning", %{run: run} do
+    assert Run.run(run, "loser") == {:ok, "timeout"}
+    assert [%{"reason" => "OVERLAPPING_WAITS", "message" => message}] = warnings(run)
+    assert message =~ "Branch.await_first"
   end
 
   test "a branch can wait for a message from another", %{run: run} do

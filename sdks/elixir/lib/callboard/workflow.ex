@@ -135,7 +135,9 @@ defmodule Callboard.Workflow do
   def signal_with_sender!(wf, name, opts \\ []) do
     opts = Keyword.validate!(opts, [:timeout, :as])
     timeout = if opts[:timeout] not in [nil, :infinity], do: duration!(opts[:timeout])
-    response = request!(wf, name, %{signal: %{signal: to_string(name), timeout_ms: timeout}})
+    # A process reads its own wait, also after it has lost a race.
+    wait = %{signal: to_string(name), timeout_ms: timeout, may_follow_loser: false}
+    response = request!(wf, name, %{signal: wait})
     sender = if response["sender"] != "", do: response["sender"]
 
     if response["timed_out"],
@@ -257,7 +259,8 @@ defmodule Callboard.Workflow do
 
   defp undo_step(wf, order, opts) do
     step!(%{wf | prefix: ""}, order["name"], fn attempt ->
-      attempt = Map.put(attempt, :step_key, order["idempotency_key"])
+      key = if order["idempotency_key"] != "", do: order["idempotency_key"]
+      attempt = Map.put(attempt, :step_key, key)
       Outcome.unwrap!(invoke(opts[:undo], [result!(order, opts[:as]), attempt]))
       nil
     end)

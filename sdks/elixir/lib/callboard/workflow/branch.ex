@@ -33,7 +33,7 @@ defmodule Callboard.Workflow.Branch do
 
   @doc "Returns the branch that ends first, with a value or an error. The others keep running."
   @spec await_first([t(), ...]) :: t()
-  def await_first([branch | _] = branches), do: %{branch | pid: elem(join(branches), 0)}
+  def await_first([branch | _] = branches), do: %{branch | pid: elem(join(branches, :race), 0)}
 
   @doc """
   Kills a running branch and the branches that it has started, and stops their operations.
@@ -53,5 +53,6 @@ defmodule Callboard.Workflow.Branch do
     )
   end
 
-  defp join(branches), do: Execution.call(hd(branches).wf, {:join, Enum.map(branches, & &1.pid)})
+  defp join(branches, kind \\ :join),
+    do: Execution.call(hd(branches).wf, {kind, Enum.map(branches, & &1.pid)})
 end

@@ -72,6 +72,9 @@ defmodule Callboard.Workflow.Channel do
       {:report, %{running: true}} ->
         {:report, %{unfinished: true}}
 
+      {:signal, wait} ->
+        {:signal, Map.delete(wait, :may_follow_loser)}
+
       {kind, content} when kind in @step_requests ->
         {kind, Map.drop(content, [:arguments, :error_class])}
 

@@ -71,9 +71,20 @@ defmodule Callboard.Workflow.Processes do
   @doc "Returns a wait that has ended although the execution has woken no process."
   @spec ended_wait(t()) :: Wait.t() | nil
   def ended_wait(processes) do
-    Enum.find_value(processes.waits || %{}, fn {pid, wait} ->
-      if wait.kind not in [:running, :join] and Wait.stack(pid) != wait.stack, do: wait
-    end)
+    ended =
+      for {pid, wait} <- processes.waits || %{},
+          wait.kind not in [:running, :join] and Wait.stack(pid) != wait.stack,
+          do: wait
+
+    # If another wait has ended too, a Task.yield has probably got its reply.
+    Enum.find(ended, List.first(ended), &(&1.kind != :yield))
+  end
+
+  @doc "Whether a wait is the timeout of a task that waits for the execution."
+  @spec timeout_of_parked?(t(), Wait.t()) :: boolean()
+  def timeout_of_parked?(%{members: members, active: active}, wait) do
+    wait.kind == :yield and
+      Enum.any?(wait.monitored, &(is_map_key(members, &1) and not is_map_key(active, &1)))
   end
 
   # Adds the tasks that a process has started.

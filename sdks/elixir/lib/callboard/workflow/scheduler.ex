@@ -14,7 +14,7 @@ defmodule Callboard.Workflow.Scheduler do
   @idle_delay 100
 
   # `:pending` has the operation of each process that waits for one. `:foreign` is the foreign wait
-  # that has ended since the last outcome.
+  # that has ended since the last outcome. `:races` has each process's latest `Branch.await_first`.
   defstruct [
     :channel,
     :foreign,
@@ -22,6 +22,7 @@ defmodule Callboard.Workflow.Scheduler do
     branches: %Branches{},
     responses: :queue.new(),
     pending: %{},
+    races: %{},
     undos: %{},
     shared: %{}
   ]
@@ -66,7 +67,7 @@ defmodule Callboard.Workflow.Scheduler do
   defp advance(state) do
     if Branches.ready?(state.branches) do
       {from, reply, branches} = Branches.pop_ready(state.branches)
-      reply(%{state | branches: branches}, from, reply)
+      %{state | branches: branches} |> check_winner(from) |> reply(from, reply)
     else
       {{:value, {request, response}}, responses} = :queue.out(state.responses)
       deliver(%{state | responses: responses}, request, response)
@@ -98,6 +99,7 @@ defmodule Callboard.Workflow.Scheduler do
   end
 
   defp call({:begin, %{fields: fields} = request}, {pid, _tag} = from, state) do
+    state = check_losers(state, pid, fields)
     {undo, request} = Map.pop(request, :undo)
     undos = if undo, do: Map.put_new(state.undos, fields.name, undo), else: state.undos
 
@@ -122,6 +124,11 @@ defmodule Callboard.Workflow.Scheduler do
 
   defp call({:join, pids}, from, state),
     do: update_in(state.branches, &Branches.join(&1, from, pids))
+
+  defp call({:race, pids}, {pid, tag} = from, state) do
+    open? = match?([_, _ | _], pids) and Enum.all?(pids, &Branches.running?(state.branches, &1))
+    call({:join, pids}, from, put_in(state.races[pid], %{tag: tag, pids: pids, open?: open?}))
+  end
 
   defp call({:ended, outcome}, {pid, _tag}, state), do: finish(state, pid, outcome)
 
@@ -245,7 +252,34 @@ defmodule Callboard.Workflow.Scheduler do
 
   defp check_timeout(state, _pid), do: state
 
-  # In a replay, a pending operation may end first. A call may only have waited for a branch's lock.
+  # In a replay, the operation of another branch may end before the foreign wait.
+  defp check_winner(state, {pid, tag}) do
+    decided? = match?(%{tag: ^tag, open?: true}, state.races[pid])
+
+    if decided? and state.foreign != nil and state.pending != %{},
+      do: report_foreign(state, true),
+      else: state
+  end
+
+  defp check_losers(state, pid, %{name: name, signal: %{signal: signal}})
+       when is_map_key(state.races, pid) do
+    rivals =
+      Enum.flat_map(state.races[pid].pids, &[&1 | Branches.descendants(state.branches, &1)])
+
+    if Enum.any?(rivals, &match?(%{signal: %{signal: ^signal}}, state.pending[&1])) do
+      message =
+        "#{inspect(name)} could miss a signal, because a loser of Branch.await_first " <>
+          "still waits for it; use race!, or Branch.cancel"
+
+      update_in(state.channel, &Channel.notice(&1, "OVERLAPPING_WAITS", message, false))
+    else
+      state
+    end
+  end
+
+  defp check_losers(state, _pid, _fields), do: state
+
+  # A wait that only delays its process does not block the run.
   defp check_foreign(state) do
     case Processes.ended_wait(state.processes) do
       nil ->
@@ -254,7 +288,7 @@ defmodule Callboard.Workflow.Scheduler do
       wait ->
         report_foreign(
           %{state | foreign: wait},
-          wait.kind != :call and state.pending != %{}
+          Processes.timeout_of_parked?(state.processes, wait)
         )
     end
   end

@@ -5,7 +5,7 @@ defmodule Callboard.Workflow.Wait do
   @libraries ~w(: Callboard.Workflow. Task. Process. Enum. Enumerable. Stream. GenServer. Agent.)
   @clients [:gen, :io, :file, :prim_inet, :inet, :logger_olp, :erts_internal]
 
-  defstruct [:kind, stack: []]
+  defstruct [:kind, stack: [], monitored: []]
 
   @typedoc """
   A `:call` to another process usually ends soon. `:join` is a wait for a task, or an idle server.
@@ -15,9 +15,13 @@ defmodule Callboard.Workflow.Wait do
   @doc "A process that has ended counts as running, because its exit may still wake others."
   @spec of(pid()) :: t()
   def of(pid) do
-    with {:status, :waiting} <- Process.info(pid, :status),
+    with [status: :waiting, monitors: monitors] <- Process.info(pid, [:status, :monitors]),
          [{module, function, _arity, _place} | _] = stack <- stack(pid) do
-      %__MODULE__{kind: kind(module, Atom.to_string(function)), stack: stack}
+      %__MODULE__{
+        kind: kind(module, Atom.to_string(function)),
+        stack: stack,
+        monitored: Keyword.get_values(monitors, :process)
+      }
     else
       _running -> %__MODULE__{kind: :running}
     end
