@@ -165,7 +165,8 @@ export function errorToWire(thrown: unknown, fromActor = true): CallError {
   }
   if (isCallboardError(thrown)) {
     return create(CallErrorSchema, {
-      code: isOwnMistake ? Code.INTERNAL : thrown.code,
+      // A workflow can pass on the code of a step's exception, such as "ENOENT".
+      code: isOwnMistake || !Number.isInteger(thrown.code) || thrown.code < 0 ? Code.INTERNAL : thrown.code,
       reason: thrown.reason,
       message: thrown.message,
       retry: thrown.fromActor && thrown.retry !== "never" ? Retry.SAFE : Retry.NEVER,

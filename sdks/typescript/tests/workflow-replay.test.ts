@@ -39,7 +39,7 @@ async function start(body: Body) {
 }
 
 test("a replay and an undo receive dates, maps and messages", async () => {
-  const value = [new Date(5), new Map([[1n, new Set([Buffer.from("a")])]]), undefined, { $: ["Date", 1] }, [create(Int64ValueSchema, { value: 7n })]];
+  const value = [new Uint8Array([1]).buffer, new Float32Array([NaN, 2]), new Date(5), new Map([[1n, new Set([Buffer.from("a")])]]), undefined, { $: ["Date", 1] }, [create(Int64ValueSchema, { value: 7n })]];
   const seen: unknown[] = [];
   const run = await start(async (wf) => {
     seen.push(await wf.step("all", () => value, { undo: (result) => seen.push(result) }));
@@ -74,7 +74,7 @@ test("an error keeps its class and fields, and still fails the run", async () =>
       }
     }
     const error: unknown = await wf.step("connect", () => Promise.reject(new Down("refused")), { retry: { attempts: 1 } }).catch((thrown) => thrown);
-    assert.equal(Object(error).code, Code.INTERNAL);
+    assert.equal(Object(error).code, "down");
     assert.equal(error instanceof Down && error.describe(), "down since 5");
     assert.deepEqual([ActorError, RangeError, TypeError].map((type) => error instanceof type), [true, true, false]);
     await wf.now("replayed");
@@ -257,7 +257,7 @@ test("two intended waits receive their signals in order", async () => {
   await run.waitsFor("next/vote");
   await run.signal("vote", 1);
   await run.signal("vote", 2);
-  assert.deepEqual([await run.result(), await run.warnings()], [[1, 2], []]);
+  assert.deepEqual([await run.result(), await run.warnings()], [[1, 2], ["OVERLAPPING_WAITS"]]);
 });
 
 test("a caller starts a run with a signal, and watches its status", async () => {

@@ -1,5 +1,5 @@
 /** A workflow's definition types its operations, and the handles of its runs. */
-import type { Client } from "@callboard/sdk";
+import type { Client, Workflow } from "@callboard/sdk";
 import { declareWorkflow, defineWorkflow, jsonValue, toRun } from "@callboard/sdk";
 import { connect } from "@callboard/sdk/browser";
 
@@ -33,3 +33,18 @@ void run.signal("paid", "1");
 void inPage.signal("paid", "1");
 // @ts-expect-error: there is no such signal
 toRun(order, "a").signal("other", 1);
+
+const staged = defineWorkflow({
+  name: "Staged",
+  status: jsonValue<{ stage: string }>(),
+  async run(wf) {
+    wf.setStatus({ stage: "open" });
+    wf.setStatus(undefined);
+    wf.setStatus(1, jsonValue<number>());
+    // @ts-expect-error: the status has no such field
+    wf.scope("inner").setStatus({ stag: "open" });
+    await helper(wf);
+  },
+});
+declare function helper(wf: Workflow): Promise<void>;
+export const stage: Promise<{ stage: string } | undefined> = client.workflow(staged, "a").customStatus();

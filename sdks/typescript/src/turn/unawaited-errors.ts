@@ -9,6 +9,7 @@ import { addressText } from "../address.js";
 import type { ActorAddress } from "../invoker.js";
 import type { Logger } from "../logger.js";
 import type { Branches } from "../workflow/branches.js";
+import type { RaceBranch } from "../workflow/race-branch.js";
 
 /** The actor and action that started some work. */
 export interface ActionOrigin {
@@ -18,6 +19,8 @@ export interface ActionOrigin {
   readonly isStep?: boolean;
   /** Set in the code of a workflow function, outside its steps. */
   readonly branches?: Branches;
+  /** The innermost branch of `wf.race` that contains the code. */
+  readonly race?: RaceBranch;
 }
 
 const callers = new WeakMap<object, ActionOrigin>();
@@ -64,9 +67,10 @@ export function handleUnawaitedErrors(logger: Logger): () => void {
   };
 }
 
-function onUnhandled(reason: unknown): void {
+function onUnhandled(reason: unknown, promise: Promise<unknown>): void {
   const caller = callerOf(reason) ?? running.getStore();
   if (caller !== undefined) {
+    caller.branches?.unread.add(promise, reason);
     report("unhandled rejection in work that an action did not await: await it, or make calls with ctx.tell", caller, reason);
   } else if (process.listenerCount("unhandledRejection") === 1) {
     // There is no other listener, so rethrow, as Node.js would without this listener.

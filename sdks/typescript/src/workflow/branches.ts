@@ -2,6 +2,7 @@
 import type { ForeignWait } from "../gen/callboard/host/v1/workflow_pb.js";
 import { callSite } from "./call-site.js";
 import { NativeRaces } from "./native-races.js";
+import { UnreadExceptions } from "./unread-exceptions.js";
 
 /** The execution, as its branches see it. */
 export interface BranchObserver {
@@ -57,6 +58,7 @@ export class Branches {
   /** The native wait that has won a race against an operation. */
   #raced: string | undefined;
   #races: NativeRaces | undefined;
+  #unread: UnreadExceptions | undefined;
   #warnings: Set<string> | undefined;
 
   constructor(observer: BranchObserver) {
@@ -69,6 +71,15 @@ export class Branches {
 
   get races(): NativeRaces {
     return (this.#races ??= new NativeRaces(this));
+  }
+
+  get unread(): UnreadExceptions {
+    return (this.#unread ??= new UnreadExceptions(this));
+  }
+
+  /** True if a branch has thrown while nothing awaited it. */
+  get hasUnread(): boolean {
+    return this.#unread !== undefined;
   }
 
   /** True if no event is queued, and no branch has yielded. */
@@ -110,6 +121,12 @@ export class Branches {
         setImmediate(() => this.#handOver());
       }
     });
+  }
+
+  /** Lets the runtime report the rejections that the running code has handled. No event is handed over meanwhile. */
+  flushRejections(): Promise<void> {
+    this.hold();
+    return new Promise((resolve) => setImmediate(resolve));
   }
 
   /** Records a native wait of the running code. Returns the function to call when the wait ends. */
@@ -161,9 +178,10 @@ export class Branches {
     }
   }
 
-  /** Warns of the signals that are lost when the function ends or restarts. */
+  /** Warns of the signals and the exceptions that are lost when the function ends or restarts. */
   checkEnd(restarts: boolean): void {
     this.#races?.reportUnread((_, isCertain) => isCertain || restarts);
+    this.#unread?.report();
   }
 
   /** Blocks the run if a replay may not repeat the request that follows. */

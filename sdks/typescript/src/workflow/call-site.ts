@@ -2,15 +2,20 @@
 
 const FRAME = /([^\s(]+):(\d+):\d+\)?$/;
 
-/** `place` is a text such as " at shop.js:12", or empty. `isOfLibrary` is true if a package is the direct caller. */
-export function callSite(): { readonly place: string; readonly isOfLibrary: boolean } {
-  const frames = String(new Error().stack).split("\n").flatMap((text) => {
-    const [, file, line] = FRAME.exec(text) ?? [];
-    return file === undefined ? [] : [{ file: file.replaceAll("\\", "/"), line }];
-  });
-  const own = frames[0]?.file.replace(/workflow\/call-site\.\w+$/, "") ?? "";
+/** Returns the place of the call, or that of `thrown`. `place` is a text such as " at shop.js:12", or empty. `isOfLibrary` is true if a package is the direct caller. */
+export function callSite(thrown?: Error): { readonly place: string; readonly isOfLibrary: boolean } {
+  const current = framesOf(new Error());
+  const frames = thrown === undefined ? current : framesOf(thrown);
+  const own = current[0]?.file.replace(/workflow\/call-site\.\w+$/, "") ?? "";
   const isUsers = ({ file }: { file: string }): boolean => !file.startsWith(own) && !file.startsWith("node:") && !file.includes("/node_modules/");
   const caller = frames.find(({ file }) => !file.startsWith(`${own}workflow/`));
   const user = frames.find(isUsers);
   return { place: user ? ` at ${user.file.slice(user.file.lastIndexOf("/") + 1)}:${user.line}` : "", isOfLibrary: caller !== user || user === undefined };
+}
+
+function framesOf({ stack }: Error): { readonly file: string; readonly line: string | undefined }[] {
+  return String(stack).split("\n").filter((text) => text.trimStart().startsWith("at ")).flatMap((text) => {
+    const [, file, line] = FRAME.exec(text) ?? [];
+    return file === undefined ? [] : [{ file: file.replaceAll("\\", "/"), line }];
+  });
 }

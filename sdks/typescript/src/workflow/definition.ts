@@ -79,7 +79,7 @@ export interface WorkflowDef<Input = any, Result = any, Signals = any, Status = 
 
 /** A workflow with its function. Pass it to `serve` or `TestNode.start`. */
 export interface HostedWorkflow<Input = any, Result = any, Signals = any, Status = any> extends WorkflowDef<Input, Result, Signals, Status> {
-  readonly run: (wf: Workflow<any, any>, input: any) => unknown;
+  readonly run: (wf: Workflow<any, any, any>, input: any) => unknown;
 }
 
 /** Describes a workflow for callers that do not have its code. */
@@ -103,7 +103,7 @@ export function declareWorkflow<I, R, Signals = AnySignals, S = unknown>(spec: W
 /** Defines a workflow: a function whose progress survives crashes and deploys. */
 export function defineWorkflow<I, R, Signals = AnySignals, Input = void, Result = void, S = unknown>(
   spec: WorkflowSpec<I, R, Signals, S> & {
-    readonly run: (wf: Workflow<NoInfer<Signals>, Encodable<NoInfer<I>>>, input: unknown extends I ? Input : NoInfer<Decoded<I>>) => Promise<unknown extends R ? Result : NoInfer<Encodable<R>>>;
+    readonly run: (wf: Workflow<NoInfer<Signals>, Encodable<NoInfer<I>>, Encodable<NoInfer<S>>>, input: unknown extends I ? Input : NoInfer<Decoded<I>>) => Promise<unknown extends R ? Result : NoInfer<Encodable<R>>>;
   },
 ): HostedWorkflow<Encodable<I, Input>, Decoded<R, Result>, Sent<Signals>, Decoded<S>> {
   return { ...(declareWorkflow(spec) as WorkflowDef), run: spec.run };

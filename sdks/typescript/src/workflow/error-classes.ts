@@ -2,26 +2,28 @@
  * Carries the class and the fields of an error through the journal. JavaScript cannot look up a class by its name, so
  * a restored error gets its prototype when `instanceof` first tests it against that class.
  */
-import type { CallboardError } from "../errors.js";
-import { errorFromWire, isCallboardError } from "../errors.js";
+import { fromBinary, toBinary } from "@bufbuild/protobuf";
+
+import { errorFromWire, errorToWire, isCallboardError } from "../errors.js";
 import type { CallError } from "../gen/callboard/type/v1/type_pb.js";
+import { CallErrorSchema } from "../gen/callboard/type/v1/type_pb.js";
 import { readJson } from "../json/read.js";
 import { writeJson } from "../json/write.js";
-import { tag, untag } from "./values.js";
+import { currentOrigin } from "../turn/unawaited-errors.js";
+import type { Stored, StoredObject } from "./error-fields.js";
+import { classNames, ERROR_CLASS_BYTES_MAX, ErrorWriter } from "./error-fields.js";
+import { untag } from "./tagged.js";
 
-const ERROR_CLASS_BYTES_MAX = 16 * 1_024;
-/** An `AggregateError` would lack its `errors`. */
-const STANDARD_CLASSES = new Set(["Object", "Error", "AggregateError", "CallboardError", "ActorError"]);
-const STANDARD_FIELDS = new Set(["message", "code", "reason", "retry", "retryAfterMs", "fromActor", "crashed", "metadata", "details", "replyMetadata"]);
+/** A handler for any `CallboardError` decides by these fields. Only code that asks for a class sees that class's own. */
+const OPERATION_FIELDS = new Set(["reason", "retry", "fromActor", "crashed"]);
+const HIDDEN_FIELDS = new Set(["message", "cause", "_zod"]);
+const NO_CLASS: StoredObject = { js: [], fields: [], missing: [] };
 
 interface Received {
-  readonly wire: CallError;
-  readonly description: string;
-  /** An error of the operation's standard class. */
+  readonly wire: CallError | undefined;
+  readonly stored: StoredObject;
+  /** An error of the standard class. */
   readonly plain: object;
-  /** The names of the user's classes, the most specific first. */
-  classes: readonly string[];
-  fields: object;
 }
 
 const received = new WeakMap<object, Received>();
@@ -32,50 +34,70 @@ export function wireErrorOf(error: object): CallError | undefined {
   return received.get(error)?.wire;
 }
 
-/** Returns the `error_class` of a thrown value. It omits fields that are too large or are not data. */
-export function describeError(thrown: unknown): string {
-  if (!(thrown instanceof Error) || received.has(thrown)) {
-    return received.get(thrown as object)?.description ?? "";
+/** Returns the `error_class` of a thrown value. */
+export function describeError(thrown: unknown, { withCause = true } = {}): string {
+  if (typeof thrown !== "object" || thrown === null) {
+    return "";
   }
-  const classes = classNames(Object.getPrototypeOf(thrown));
-  const fields: unknown[] = [];
-  const write = (): string => writeJson({ js: classes, fields }, "error") as string;
-  const names = new Set([...Object.keys(thrown), "name"]);
-  for (const name of names) {
-    const isStandard = name === "name" ? STANDARD_CLASSES.has(thrown.name) : STANDARD_FIELDS.has(name) && isCallboardError(thrown);
-    try {
-      const field = [name, tag(Reflect.get(thrown, name))];
-      if (!isStandard && Buffer.byteLength(write() + writeJson(field, name)) < ERROR_CLASS_BYTES_MAX) {
-        fields.push(field);
-      }
-    } catch {
-      // The field is a socket, a function or the like.
-    }
-  }
-  return classes.length + fields.length === 0 ? "" : write();
+  const stored = received.get(thrown)?.stored ?? new ErrorWriter(storeError).error(thrown, withCause);
+  const text = stored.js?.length || stored.fields.length || stored.missing.length ? (writeJson(stored, "error") as string) : "";
+  return Buffer.byteLength(text) > ERROR_CLASS_BYTES_MAX ? "" : text;
 }
 
 /** Creates the error of an operation. */
-export function restoreError(wire: CallError, description: string): CallboardError {
-  const error = errorFromWire(wire);
-  const entry: Received = { wire, description, plain: Object.create(Object.getPrototypeOf(error)), classes: [], fields: {} };
-  received.set(error, entry);
+export function restoreError(wire: CallError, description: string): Error {
   try {
-    const { js, fields } = readJson(description) as { js: string[]; fields: unknown };
-    entry.classes = [...js];
-    entry.fields = Object.fromEntries(untag(fields) as [string, unknown][]);
+    return createError(wire, readJson(description) as StoredObject);
   } catch {
     // There is no class, or it is that of a child in another language.
-    return error;
+    return createError(wire, NO_CLASS);
   }
-  if (entry.classes.length > 0 && !Object.hasOwn(Error, Symbol.hasInstance)) {
-    Reflect.defineProperty(Error, Symbol.hasInstance, { value: hasInstance, configurable: true });
-  }
-  const added = Object.entries(entry.fields).filter(([name]) => !STANDARD_FIELDS.has(name));
-  return Object.defineProperties(error, Object.getOwnPropertyDescriptors(Object.fromEntries(added)));
 }
 
-/** Implements `instanceof` for all subclasses of `Error`. It differs from the default only for the errors of operations. */
+/** Describes an error that is part of a value or of another error. */
+export function storeError(error: Error, writer = new ErrorWriter(storeError)): StoredObject {
+  const stored = received.get(error)?.stored ?? writer.error(error);
+  const wire = wireErrorOf(error) ?? (isCallboardError(error) ? errorToWire(error, error.fromActor) : undefined);
+  return wire === undefined ? stored : { ...stored, wire: Buffer.from(toBinary(CallErrorSchema, wire)).toString("base64") };
+}
+
+/** The inverse of `storeError`, also for the fields of an error. */
+export function restore(stored: Stored): unknown {
+  if ("value" in stored) return untag(stored.value);
+  if ("items" in stored) return stored.items.map(restore);
+  if (stored.js === undefined) return addFields({}, stored.fields, stored.missing);
+  return createError(stored.wire === undefined ? undefined : fromBinary(CallErrorSchema, Buffer.from(stored.wire, "base64")), stored);
+}
+
+function createError(wire: CallError | undefined, stored: StoredObject): Error {
+  const error = wire === undefined ? new Error() : errorFromWire(wire);
+  received.set(error, { wire, stored, plain: Object.create(Object.getPrototypeOf(error)) });
+  for (const base of stored.js?.length ? [Error, DOMException] : []) {
+    if (!Object.hasOwn(base, Symbol.hasInstance)) {
+      Reflect.defineProperty(base, Symbol.hasInstance, { value: hasInstance, configurable: true });
+    }
+  }
+  return addFields(error, stored.fields.filter(([name]) => wire === undefined || !OPERATION_FIELDS.has(name)), stored.missing);
+}
+
+function addFields<T extends object>(owner: T, fields: StoredObject["fields"], missing: readonly string[]): T {
+  const define = (name: string, value: unknown): void =>
+    void Object.defineProperty(owner, name, { value, enumerable: !(received.has(owner) && HIDDEN_FIELDS.has(name)), writable: true, configurable: true });
+  fields.forEach(([name, field]) => define(name, restore(field)));
+  // `JSON.stringify` and `await` look for these two methods in every object.
+  for (const name of missing.filter((name) => !(name in owner) && name !== "toJSON" && name !== "then")) {
+    Object.defineProperty(owner, name, { get: () => warnOfMissing(name), set: (value) => define(name, value), configurable: true });
+  }
+  return owner;
+}
+
+/** It does not throw, because a handler may be correct without the field. */
+function warnOfMissing(name: string): void {
+  const problem = `The function reads the field "${name}" of an error, which was not stored because it is too large or is not data.`;
+  currentOrigin()?.branches?.warn("FIELD_NOT_STORED", `${problem} Catch the error inside the step, and return or throw the values that you need.`);
+}
+
+/** Implements `instanceof` for all subclasses of `Error`. It differs from the default only for restored errors. */
 function hasInstance(this: { prototype: object }, value: any): boolean {
   if (isOrdinaryInstance.call(this, value)) {
     return true;
@@ -84,16 +106,13 @@ function hasInstance(this: { prototype: object }, value: any): boolean {
   if (entry === undefined || isOrdinaryInstance.call(this, entry.plain)) {
     return entry !== undefined;
   }
-  const [name] = classNames(this.prototype);
-  if (name === undefined || !entry.classes.includes(name)) {
+  const { js, fields, missing } = entry.stored;
+  const [className] = classNames(this.prototype);
+  if (className === undefined || !js?.includes(className)) {
     return false;
   }
-  // Only code that asks for the class sees that class's own `code` or `reason`.
-  Object.defineProperties(Object.setPrototypeOf(value, this.prototype), Object.getOwnPropertyDescriptors(entry.fields));
+  // A getter of the class may be able to compute a missing field.
+  missing.filter((name) => name in this.prototype && Object.getOwnPropertyDescriptor(value, name)?.get).forEach((name) => delete value[name]);
+  addFields(Object.setPrototypeOf(value, this.prototype), fields.filter(([name]) => OPERATION_FIELDS.has(name)), []);
   return true;
-}
-
-function classNames(prototype: object | null): string[] {
-  const name = prototype?.constructor?.name;
-  return name === undefined || STANDARD_CLASSES.has(name) ? [] : [name, ...classNames(Object.getPrototypeOf(prototype))];
 }

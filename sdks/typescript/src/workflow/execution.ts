@@ -22,6 +22,7 @@ import { Branches } from "./branches.js";
 import type { HostedWorkflow } from "./definition.js";
 import { describeError, restoreError, wireErrorOf } from "./error-classes.js";
 import { Workflow } from "./handle.js";
+import { mainCause } from "./unread-exceptions.js";
 
 /** The connection of executions to their node: a host session or an HTTP request. */
 export interface WorkflowEnvironment {
@@ -67,6 +68,8 @@ export class WorkflowExecution implements BranchObserver {
   readonly branches = new Branches(this);
   /** The names of the single-attempt steps that have neither an attempt nor an outcome, by nonce. */
   unstarted: Map<string, string> | undefined;
+  /** True once the function has called `wf.race`. */
+  hasRaces = false;
   patches: Map<string, Promise<boolean>> | undefined;
   /** Sends the request of an eager step that the node does not know yet. */
   announce: (() => void) | undefined;
@@ -91,6 +94,10 @@ export class WorkflowExecution implements BranchObserver {
     this.number = number;
     this.reporter = number > 0 ? environment.attempts : undefined;
     this.#environment = environment;
+  }
+
+  get logger(): Logger {
+    return this.#environment.logger;
   }
 
   get payloadBytesMax(): number {
@@ -125,6 +132,9 @@ export class WorkflowExecution implements BranchObserver {
   answerIdleCheck({ number, quick }: { number: number; quick?: boolean }): void {
     const answer = (): void => {
       this.#isIdle = !quick;
+      if (!quick && this.branches.hasUnread) {
+        this.branches.unread.report();
+      }
       this.send({ name: "", foreignWait: quick || this.number === 0 ? undefined : this.branches.foreignWait() }, { case: "idle", value: number });
     };
     this.branches.put(quick ? answer : () => setTimeout(() => setTimeout(() => this.branches.put(answer), IDLE_TIMER_MS), IDLE_TIMER_MS));
@@ -226,11 +236,16 @@ export class WorkflowExecution implements BranchObserver {
   }
 
   /** Encodes a value. A failure is an ordinary exception, so that it blocks the run instead of failing it. */
-  encode(codec: Codec<any>, value: unknown, limit = this.payloadBytesMax): Payload {
+  encode(codec: Codec<any>, value: unknown, limit = this.payloadBytesMax, subject = "A value"): Payload {
     if (this.#environment.onlyJson && codec.typeName !== "") {
       throw new TypeError(`An HTTP host cannot send the protobuf message ${codec.typeName}. Send JSON, or run this workflow with serve().`);
     }
-    const encoded = converting("encoded", () => codec.encode(value)) ?? NO_VALUE;
+    let encoded: Payload;
+    try {
+      encoded = codec.encode(value) ?? NO_VALUE;
+    } catch (error) {
+      throw new TypeError(`${subject} cannot be encoded: ${messageOf(error)}`, { cause: error });
+    }
     if (encoded.data.length > limit) {
       throw new RangeError(`The value has ${encoded.data.length} bytes, the limit is ${limit}. Store it elsewhere, and pass a reference.`);
     }
@@ -239,7 +254,11 @@ export class WorkflowExecution implements BranchObserver {
 
   /** Decodes a value. A failure is an ordinary exception, as in `encode`. */
   decode<T>(codec: Codec<T, any>, value: Payload | undefined): T {
-    return converting("decoded", () => codec.decode(value));
+    try {
+      return codec.decode(value);
+    } catch (error) {
+      throw new TypeError(`A value cannot be decoded: ${messageOf(error)}`, { cause: error });
+    }
   }
 
   /** Converts an exception of the function or a step. Logs it, unless it is a Callboard error. */
@@ -266,12 +285,14 @@ export class WorkflowExecution implements BranchObserver {
   async #run(input: unknown): Promise<void> {
     try {
       const result = await this.def.run(new Workflow(this, "", false), input);
-      const end = { outcome: { case: "reply", value: this.encode(this.def.actions.run.output, result) } } as const;
+      const end = { outcome: { case: "reply", value: this.encode(this.def.actions.run.output, result, this.payloadBytesMax, "The workflow's result") } } as const;
       this.checkBranch("return");
+      if (this.branches.hasUnread) await this.branches.flushRejections();
       this.branches.checkEnd(false);
       return this.#eager && this.attempts.size === 0 ? this.#end(end) : this.#finish({ case: undefined }, end);
     } catch (error) {
       this.checkBranch("throw");
+      if (this.branches.hasUnread) await this.branches.flushRejections();
       this.branches.checkEnd(false);
       runOutside(() => this.fail(mainCause(error)));
     }
@@ -282,7 +303,7 @@ export class WorkflowExecution implements BranchObserver {
     const value = this.errorOf(thrown);
     const outcome = { case: "error", value } as const;
     if (isCallboardError(thrown)) {
-      this.#finish({ case: "failure", value }, { outcome }, describeError(thrown));
+      this.#finish({ case: "failure", value }, { outcome }, describeError(thrown, { withCause: false }));
     } else {
       this.#finish({ case: "exception", value }, { outcome, stackTrace: stackTrace(thrown) });
     }
@@ -311,18 +332,4 @@ export class WorkflowExecution implements BranchObserver {
 
 function interrupted(): CallOutcome {
   return { case: "error", value: errorToWire(new CallboardError(Code.CANCELLED, "CANCELLED", "The execution has ended."), false) };
-}
-
-/** Unwraps the errors of `Promise.any`. A bug takes precedence, so that it blocks the run. */
-function mainCause(thrown: unknown): unknown {
-  const causes = !isCallboardError(thrown) && thrown instanceof AggregateError ? thrown.errors.map(mainCause) : [];
-  return causes.find((cause) => !isCallboardError(cause)) ?? causes[0] ?? thrown;
-}
-
-function converting<T>(verb: string, convert: () => T): T {
-  try {
-    return convert();
-  } catch (error) {
-    throw new TypeError(`A value cannot be ${verb}: ${messageOf(error)}`, { cause: error });
-  }
 }

@@ -1,4 +1,6 @@
 /** The handle with which a workflow function performs its operations. */
+import { AsyncResource } from "node:async_hooks";
+
 import { create, isMessage, toBinary } from "@bufbuild/protobuf";
 
 import type { Awaitable } from "../actor.js";
@@ -11,16 +13,18 @@ import type { Call } from "../describe.js";
 import type { Duration } from "../duration.js";
 import type { FlowLimit, StepOperation, UndoOperation, WorkflowResponse } from "../gen/callboard/host/v1/workflow_pb.js";
 import { CallOperationSchema, FlowLimitSchema, SignalOperationSchema, SleepOperationSchema, StepOperationSchema } from "../gen/callboard/host/v1/workflow_pb.js";
+import type { Logger } from "../logger.js";
 import type { StreamType } from "../streams/definition.js";
 import { endCall } from "../streams/definition.js";
 import { toStringValues } from "../string-values.js";
 import { unixMillis } from "../turn/outputs.js";
-import { currentOrigin, runOutside } from "../turn/unawaited-errors.js";
+import { currentOrigin, runAs, runOutside } from "../turn/unawaited-errors.js";
 import { deriveKey, EMPTY } from "./attempt.js";
 import type { AnySignals, Decoded, Encodable, ValueType, WorkflowDef } from "./definition.js";
 import { codecOf, signalAction } from "./definition.js";
 import type { Compensation, Operation, Request, WorkflowExecution } from "./execution.js";
 import { OPERATION } from "./native-races.js";
+import { RaceBranch } from "./race-branch.js";
 import { SignalPromise, SignalWait } from "./signal-wait.js";
 import type { Step, StepContext } from "./step.js";
 import { runStep } from "./step.js";
@@ -71,10 +75,14 @@ type Given<Args extends unknown[]> = [Args][Args extends unknown ? 0 : never];
 
 const STATUS_BYTES_MAX = 16 * 1_024;
 const DEFAULT_STEP = create(StepOperationSchema);
+const CONTEXT_TYPE = "CallboardStep";
+const RETRY_KEYS: readonly string[] = ["attempts", "pause", "maxPause", "reasons"] satisfies (keyof RetrySettings)[];
+/** Each unknown key is logged once, because every replay passes it again. */
+const loggedRetryKeys = new Set<string>();
 const ignore = (): void => {};
 
 /** The first argument of a workflow function. Each operation needs a name that is unique within the run. */
-export class Workflow<Signals = AnySignals, Input = unknown> {
+export class Workflow<Signals = AnySignals, Input = unknown, Status = unknown> {
   /** The run's id. */
   readonly id: string;
   readonly #execution: WorkflowExecution;
@@ -106,13 +114,17 @@ export class Workflow<Signals = AnySignals, Input = unknown> {
   step<V extends ValueType>(name: string, body: (step: StepContext) => Awaitable<NoInfer<Encodable<V>>>, options: StepOptions<NoInfer<Decoded<V>>> & { readonly result: V }): Promise<Decoded<V>>;
   step<T>(name: string, body: (step: StepContext) => T, options?: StepOptions<NoInfer<Awaited<T>>>): Promise<Awaited<T>>;
   step(name: string, run: (step: StepContext, ...args: any[]) => unknown, options: StepOptions<any> & { result?: ValueType; args?: readonly unknown[] } = {}): Promise<unknown> {
-    const { undo, args } = options;
+    const { undo, args, retry } = options;
+    if (retry) {
+      logUnknownKeys(this.#execution.logger, name, retry);
+    }
+    const context = new AsyncResource(CONTEXT_TYPE);
     const codec = options.result === undefined ? ANY_VALUE : declaredResult(codecOf(options.result));
-    const compensation = undo && this.#compensation(codec, (order, result) => this.#undoStep(order, (step) => undo(result, step)));
-    const copy = args && this.#execution.encode(ANY_VALUE, args, Infinity);
+    const compensation = undo && this.#compensation(codec, (order, result) => this.#undoStep(order, (step) => undo(result, step), context));
+    const copy = args && this.#execution.encode(ANY_VALUE, args, Infinity, `The arguments of the step "${name}"`);
     const body = copy ? (step: StepContext) => run(step, ...ANY_VALUE.decode(copy)) : run;
     const settings = args?.length ? { ...settingsOf(options), arguments: fingerprint(args) } : settingsOf(options);
-    return this.#step({ name: this.#fullName(name), shielded: this.#shielded, undo: compensation, settings, codec, body });
+    return this.#step({ name: this.#fullName(name), shielded: this.#shielded, undo: compensation, settings, codec, context, body });
   }
 
   /** Waits for a duration. */
@@ -169,21 +181,25 @@ export class Workflow<Signals = AnySignals, Input = unknown> {
   }
 
   /** Runs the branches, and stops the others when one has ended. Each branch must use the handle that it receives. */
-  race<Results>(name: string, branches: { readonly [K in keyof Results]: (wf: Workflow<Signals, Input>) => Results[K] }): Promise<RaceResult<Results>> {
+  race<Results>(name: string, branches: { readonly [K in keyof Results]: (wf: Workflow<Signals, Input, Status>) => Results[K] }): Promise<RaceResult<Results>> {
     const operation = this.#operation(name);
-    const outcomes = new Map<unknown, Promise<any>>();
+    this.#execution.hasRaces = true;
+    const outcomes = new Map<unknown, { readonly race: RaceBranch; readonly outcome: Promise<any> }>();
     return handled((resolve, reject) => {
       const decide = ({ response: { value: winner } }: WorkflowResponse): void => {
-        const outcome = outcomes.get(winner) ?? Promise.reject(new Error(`The race "${operation.name}" lacks its stored winner, the branch "${String(winner)}".`));
+        const outcome = outcomes.get(winner)?.outcome ?? Promise.reject(new Error(`The race "${operation.name}" lacks its stored winner, the branch "${String(winner)}".`));
+        outcomes.forEach((rival, branch) => branch === winner || rival.race.lose(rival.outcome));
         outcome.then(resolve, reject);
       };
-      for (const [branch, run] of Object.entries<(wf: Workflow<Signals, Input>) => unknown>(branches)) {
-        const outcome = (async () => ({ winner: branch, value: await run(this.scope(`${name}/${branch}`)) }))();
+      for (const [branch, run] of Object.entries<(wf: Workflow<Signals, Input, Status>) => unknown>(branches)) {
+        const { spec: { actor, action }, branches: scheduler } = this.#execution;
+        const race = new RaceBranch(scheduler, `${operation.name}/${branch}`, this.#enclosingRace());
+        const outcome = runAs({ actor, action, branches: scheduler, race }, async () => ({ winner: branch, value: await run(this.scope(`${name}/${branch}`)) }));
         const report = (): void => {
           this.#execution.checkBranch(operation.name);
           this.#execution.request(operation, { case: "raceBranch", value: branch }, decide, reject);
         };
-        outcomes.set(branch, outcome);
+        outcomes.set(branch, { race, outcome });
         outcome.then(report, report);
       }
       if (outcomes.size === 0) {
@@ -203,12 +219,14 @@ export class Workflow<Signals = AnySignals, Input = unknown> {
   }
 
   /** Sets the custom status, or clears it with `undefined`. The default type is the workflow's `status`. */
+  setStatus(status: Status | undefined): void;
+  setStatus<V extends ValueType>(status: NoInfer<Encodable<V>> | undefined, type: V): void;
   setStatus(status: unknown, type: ValueType | undefined = this.#execution.def.spec.status): void {
     this.#checkOutsideStep("setStatus");
     if (type === undefined && isMessage(status)) {
       throw new TypeError(`The status is a ${status.$typeName}. Pass its schema as the second argument, or as the workflow's option "status".`);
     }
-    const value = status === undefined ? NO_VALUE : this.#execution.encode(codecOf(type), status, STATUS_BYTES_MAX);
+    const value = status === undefined ? NO_VALUE : this.#execution.encode(codecOf(type), status, STATUS_BYTES_MAX, "The status");
     this.#execution.notify("setStatus", { name: "" }, { case: "customStatus", value });
   }
 
@@ -229,12 +247,12 @@ export class Workflow<Signals = AnySignals, Input = unknown> {
   }
 
   /** Returns a handle that prefixes the names of its operations with `NAME/`. */
-  scope(name: string): Workflow<Signals, Input> {
+  scope(name: string): Workflow<Signals, Input, Status> {
     return new Workflow(this.#execution, `${this.#prefix}${name}/`, this.#shielded);
   }
 
   /** Returns a handle whose operations also run after a cancellation. */
-  shielded(): Workflow<Signals, Input> {
+  shielded(): Workflow<Signals, Input, Status> {
     return new Workflow(this.#execution, this.#prefix, true);
   }
 
@@ -256,15 +274,30 @@ export class Workflow<Signals = AnySignals, Input = unknown> {
     return { name: this.#fullName(name), shielded: this.#shielded };
   }
 
-  #step(step: Step): Promise<unknown> {
-    return singleOperation((resolve, reject) => runOutside(() => runStep(this.#execution, step, resolve, reject)));
+  #enclosingRace(): RaceBranch | undefined {
+    const origin = currentOrigin();
+    return origin?.branches === this.#execution.branches ? origin.race : undefined;
   }
 
-  #undoStep({ name, of, idempotencyKey }: UndoOperation, undo: (step: StepContext) => unknown): Promise<unknown> {
+  /** Like `handled`, for a promise that contains no other operations. */
+  #start<T>({ name, shielded }: Operation, start: Parameters<typeof handled<T>>[0]): Promise<T> {
+    const promise: Promise<T> & { [OPERATION]?: true } = handled(start);
+    promise[OPERATION] = true;
+    if (this.#execution.hasRaces && !shielded) {
+      this.#enclosingRace()?.add(name, promise);
+    }
+    return promise;
+  }
+
+  #step(step: Step): Promise<unknown> {
+    return this.#start(step, (resolve, reject) => runOutside(() => runStep(this.#execution, step, resolve, reject)));
+  }
+
+  #undoStep({ name, of, idempotencyKey }: UndoOperation, undo: (step: StepContext) => unknown, context = new AsyncResource(CONTEXT_TYPE)): Promise<unknown> {
     const { number, token } = this.#execution;
     // An older node sends no key, and an HTTP host has no token.
     const stepKey = idempotencyKey || (number === 0 && token !== "" ? deriveKey(token, of) : "");
-    return this.#step({ name, stepKey, settings: DEFAULT_STEP, codec: ANY_VALUE, body: async (step) => void (await undo(step)) });
+    return this.#step({ name, stepKey, settings: DEFAULT_STEP, codec: ANY_VALUE, context, body: async (step) => void (await undo(step)) });
   }
 
   #signal(name: string, timeout: Duration | undefined, read: (value: unknown, frame: WorkflowResponse) => unknown): Promise<unknown> {
@@ -283,7 +316,7 @@ export class Workflow<Signals = AnySignals, Input = unknown> {
   }
 
   #request<T>(operation: Operation, request: Request, read: (frame: WorkflowResponse) => T): Promise<T> {
-    return singleOperation((resolve, reject) => this.#execution.request(operation, request, (frame) => resolve(read(frame)), reject));
+    return this.#start(operation, (resolve, reject) => this.#execution.request(operation, request, (frame) => resolve(read(frame)), reject));
   }
 
   #call<T>(kind: "call" | "child", operation: Operation, call: Call, { undo, metadata }: WorkflowCallOptions<T>): Promise<T> {
@@ -321,16 +354,18 @@ function handled<T>(start: (resolve: (value: T) => void, reject: (error: unknown
   return promise;
 }
 
-/** Like `handled`, for a promise that contains no other operations. */
-function singleOperation<T>(start: Parameters<typeof handled<T>>[0]): Promise<T> {
-  const promise: Promise<T> & { [OPERATION]?: true } = handled(start);
-  promise[OPERATION] = true;
-  return promise;
-}
-
 /** The time until a deadline is negative once the deadline has passed. */
 function waitMs(duration: Duration): bigint {
   return millis(typeof duration === "number" ? Math.max(duration, 0) : duration);
+}
+
+function logUnknownKeys(logger: Logger, step: string, retry: RetrySettings): void {
+  for (const key of Object.keys(retry)) {
+    if (!RETRY_KEYS.includes(key) && !loggedRetryKeys.has(key)) {
+      loggedRetryKeys.add(key);
+      runOutside(() => logger.log("warn", `a step's option "retry" has an unknown key, which is ignored: use ${RETRY_KEYS.join(", ")}`, { step, key }));
+    }
+  }
 }
 
 function settingsOf({ retry, timeout, limit }: StepOptions<never>): StepOperation {

@@ -1,10 +1,12 @@
 /** Runs the attempts of a step. It uses callbacks, because promises would be the largest cost of a short step. */
+import type { AsyncResource } from "node:async_hooks";
 import { randomUUID } from "node:crypto";
 
 import type { Codec } from "../codec.js";
 import type { StepOperation, WorkflowResponse } from "../gen/callboard/host/v1/workflow_pb.js";
 import type { StreamType } from "../streams/definition.js";
 import type { StreamWriter } from "../streams/writer.js";
+import { runOutside } from "../turn/unawaited-errors.js";
 import { Attempt } from "./attempt.js";
 import type { Operation, WorkflowExecution } from "./execution.js";
 
@@ -33,6 +35,8 @@ export interface Step extends Operation {
   readonly codec: Codec<any>;
   /** For a compensation, the idempotency key of its step. */
   readonly stepKey?: string;
+  /** The async context of the step's caller. An eager attempt already runs in it. */
+  readonly context: AsyncResource;
   readonly body: (step: StepContext) => unknown;
 }
 
@@ -62,7 +66,7 @@ export function runStep(execution: WorkflowExecution, step: Step, resolve: (valu
     }
     if (eager?.attempt !== response.value.number) {
       current?.release();
-      current = new Attempt(execution, step, response.value);
+      current = step.context.runInAsyncScope(() => runOutside(() => new Attempt(execution, step, response.value)));
     }
     eager = undefined;
     current?.watch((value) => execution.request(step, { case: "report", value }, follow, fail));

@@ -1,0 +1,118 @@
+/** Tests what a workflow sees of its steps' errors, and how its own mistakes are reported. */
+import assert from "node:assert/strict";
+import { AsyncLocalStorage } from "node:async_hooks";
+import { readFile } from "node:fs/promises";
+import { after, test } from "node:test";
+
+import { z } from "zod";
+
+import type { Workflow } from "@callboard/sdk";
+import { ActorError, Code, defineWorkflow } from "@callboard/sdk";
+import { TestNode } from "@callboard/sdk/testing";
+
+type Body = (wf: Workflow) => Promise<unknown>;
+
+const bodies: Body[] = [];
+const loggedKeys: unknown[] = [];
+const any = defineWorkflow({ name: "Any", run: (wf, index: number) => (bodies[index] as Body)(wf) });
+const node = await TestNode.start({ workflows: [any], alwaysReplay: true, logger: { log: (_level, _message, fields) => void loggedKeys.push(fields?.["key"]) } });
+after(() => node.stop());
+
+/** Runs the function to its end, and returns its warnings. */
+async function run(body: Body): Promise<string> {
+  const index = bodies.push(body) - 1;
+  const handle = node.client.workflow(any, String(index));
+  await handle.run(index);
+  return ((await handle.status()).warnings ?? []).map(({ reason, message }) => `${reason}: ${message}`).join("\n");
+}
+
+function caught(wf: Workflow, body: () => unknown): Promise<any> {
+  return wf.step("fail", body, { retry: { attempts: 1 } }).catch((error) => error);
+}
+
+class Declined extends Error {
+  readonly #cents = 3;
+  get cents(): number {
+    return this.#cents;
+  }
+}
+
+function httpError(): Promise<never> {
+  const response = { status: 404, body: "x".repeat(20_000), config: { token: "secret", transform() {} } };
+  const error = Object.assign(new Error("404"), { response, reason: "gone" });
+  return Promise.reject(Object.assign(error, { cause: error }));
+}
+
+const ERRORS: Record<string, [body: () => unknown, isIntact: (error: any) => boolean]> = {
+  "a system error": [() => readFile("no-such-file"), (error) => error.code === "ENOENT" && error.message.startsWith("ENOENT")],
+  "a cause": [() => Promise.reject(new Error("a", { cause: new Declined() })), ({ cause }) => cause instanceof Declined && cause.cents === 3],
+  "an AggregateError": [() => Promise.any([Promise.reject(new Declined())]), (error) => error instanceof AggregateError && error.errors[0] instanceof Declined],
+  "a DOMException": [() => AbortSignal.abort().throwIfAborted(), (error) => error instanceof DOMException && error.name === "AbortError"],
+  "a ZodError": [() => z.string().parse(1), (error) => error instanceof z.ZodError && error.issues.length === 1],
+  "a plain object": [() => Promise.reject({ status: 404, message: "gone" }), ({ status, message }) => status === 404 && message === "gone"],
+  "a response": [httpError, (error) => error.response.status === 404 && !JSON.stringify(error).includes("secret")],
+};
+for (const [name, [body, isIntact]] of Object.entries(ERRORS)) {
+  test(`${name} reaches a handler, and a step that takes it as an argument`, async () => {
+    const warnings = await run(async (wf) => {
+      const error = await caught(wf, body);
+      assert.deepEqual([isIntact(error), error instanceof ActorError, error.reason], [true, true, "ACTION_ERROR"]);
+      assert.ok(await wf.step("report", (_, copy) => isIntact(copy), { args: [error] }));
+    });
+    assert.equal(warnings, "");
+  });
+}
+
+test("a read of a field that was not stored is reported", async () => {
+  assert.match(await run(async (wf) => (await caught(wf, httpError)).response.body), /^FIELD_NOT_STORED.*"body"/);
+});
+
+test("a handler can pass on the code of a system error", async () => {
+  const failed = run(async (wf) => Promise.reject(new ActorError((await caught(wf, () => readFile("no-such-file"))).code, "NO_FILE", "No file.")));
+  await assert.rejects(failed, { code: Code.INTERNAL, reason: "NO_FILE" });
+});
+
+test("each attempt and the undo see the caller's async context", async () => {
+  const tenant = new AsyncLocalStorage<string>();
+  const seen: unknown[] = [];
+  const record = () => seen.push(tenant.getStore());
+  await assert.rejects(run((wf) => tenant.run("ann", () => wf.step("fail", () => Promise.reject(record()), { retry: { attempts: 2, pause: 1 }, undo: record }))));
+  assert.deepEqual(seen, ["ann", "ann", "ann"]);
+});
+
+test("a loser is reported if it uses the outer handle, but not if it shares a promise", async () => {
+  assert.match(await run((wf) => wf.race("r", { lost: () => wf.signal("never"), won: (wf) => wf.sleep("nap", 1) })), /^OUTER_HANDLE.*"never"/);
+  const sharing: Body = (wf) => {
+    const shared = wf.signal("never");
+    return wf.race("r", { lost: () => shared, won: (wf) => wf.sleep("nap", 1) });
+  };
+  assert.equal(await run(sharing), "");
+});
+
+test("a bug in a branch is reported unless the function reads it", async (t) => {
+  // The listener of the test runner would fail this test.
+  for (const listener of process.listeners("unhandledRejection").filter(({ name }) => name !== "onUnhandled")) {
+    process.off("unhandledRejection", listener);
+    t.after(() => process.on("unhandledRejection", listener));
+  }
+  const bug = () => Promise.reject(new RangeError("secret"));
+  const background = (joins: boolean): Body => async (wf) => {
+    const branch = bug();
+    await wf.step("work", () => 1);
+    if (joins) await branch.catch(() => {});
+  };
+  const losing: Body = (wf) => wf.race("r", { lost: (wf) => wf.signal("never").catch(bug), won: (wf) => wf.now("now") }).then(() => wf.step("work", () => 1));
+  for (const body of [background(false), losing]) {
+    assert.match(await run(body), /^UNREAD_EXCEPTION(?!.*secret).*RangeError at workflow-errors.test.[jt]s:\d+/);
+  }
+  assert.equal(await run(background(true)), "");
+});
+
+test("an unknown key of a retry policy is logged once", async () => {
+  await run((wf) => wf.step("work", () => 1, { retry: { maximumAttempts: 1 } as object }));
+  assert.equal(loggedKeys.filter((key) => key === "maximumAttempts").length, 1);
+});
+
+test("a result that cannot be encoded is named", async () => {
+  await assert.rejects(run(async () => new Date(0)), { reason: "RUN_BLOCKED", message: /The workflow's result cannot be encoded/ });
+});
