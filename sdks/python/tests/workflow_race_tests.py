@@ -133,5 +133,5 @@ async def a_later_wait_precedes_only_a_loser(form: str) -> None:
         await _waits_for(run, "next/vote")
         await run.signal("vote", 1)
         await run.signal("vote", 2)
-        expected = ([1, 2], []) if form == "no race" else ([2, 1], ["OVERLAPPING_WAITS"])
+        expected = ([1, 2] if form == "no race" else [2, 1], ["OVERLAPPING_WAITS"])
         assert (await run.result(), await _warnings(run)) == expected

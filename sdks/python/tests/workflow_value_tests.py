@@ -4,16 +4,20 @@ from __future__ import annotations
 
 import enum
 import itertools
+import sys
+from collections import defaultdict
 from dataclasses import dataclass
 from datetime import datetime, timezone
 from decimal import Decimal
+from pathlib import Path
 from typing import Any, NamedTuple
 from uuid import UUID
+from zoneinfo import ZoneInfo
 
 import pytest
 from google.protobuf.duration_pb2 import Duration
 from google.protobuf.wrappers_pb2 import DoubleValue, Int64Value
-from pydantic import BaseModel
+from pydantic import BaseModel, ValidationError
 
 from callboard import (
     ActorError,
@@ -25,6 +29,7 @@ from callboard import (
     Workflow,
     workflow,
 )
+from callboard.errorfields import GROUP
 from callboard.stepvalues import StepCodec, fingerprint
 from callboard.testing import TestNode
 from real_node import binary, served
@@ -193,14 +198,96 @@ async def an_error_keeps_its_class_and_fields() -> None:
         assert declined.value.receipt == RECEIPT
         with pytest.raises(GatewayError) as failed:
             await wf.step("connect", connect, retry=RetryPolicy(1))
-        assert (failed.value.code, failed.value.errno) == (Code.INTERNAL, 111)
-        assert vars(failed.value.__cause__) == {"code": "down"}
+        assert (failed.value.code, failed.value.errno) == ("down", 111)
+        assert str(failed.value) == "[Errno 111] refused"
         await wf.now("replayed")
         raise failed.value
 
     async with TestNode(renew, declining, always_replay=True) as node:
         with pytest.raises(ActorError, match=r"^ACTION_ERROR.*GatewayError"):
             await renew.ref(node.client, "r").run()
+
+
+class Patch(BaseModel):
+    name: str | None = None
+    data: Any = None
+
+
+class DatedPatch(Patch):
+    at: datetime
+
+
+async def a_result_keeps_what_its_json_lacks() -> None:
+    at = datetime(2030, 3, 30, tzinfo=ZoneInfo("Europe/Berlin"))
+    patches = [Patch(data={"a": (at, Decimal(1)), "b": {1: 2}}), DatedPatch(at=at)]
+    cases: list[Any] = [
+        *((datetime, at), (Path, Path("a/b")), (tuple[datetime, int], (at, 1))),
+        *((dict[str, list[int]], defaultdict(list, a=[1])), (list[Patch], patches)),
+    ]
+
+    @workflow
+    async def exact(wf: Workflow, is_declared: bool) -> None:
+        for index, (kind, value) in enumerate(cases):
+            returns: Any = kind if is_declared else None
+            result = await wf.step(str(index), lambda it: it, value, returns=returns)
+            assert repr(result) == repr(value)
+        assert [one.model_fields_set for one in result] == [{"data"}, {"at"}]
+
+    async with TestNode(exact, always_replay=True) as node:
+        for is_declared in (False, True):
+            await exact.ref(node.client, str(is_declared)).run(is_declared)
+
+
+class Response:
+    status_code = 404
+    token = "secret"
+
+
+async def an_error_keeps_its_causes_and_names_its_missing_fields() -> None:
+    def fetch() -> None:
+        try:
+            User.model_validate({"id": 1})
+        except ValidationError as cause:
+            error = Exception("not found")
+            vars(error).update(response=Response(), body="x" * 20_000, reason="gone", code=404)
+            raise error from cause
+
+    @workflow
+    async def fetching(wf: Workflow, _: None) -> None:
+        with pytest.raises(ActorError, match=r"^not found$") as caught:
+            await wf.step("fetch", fetch, retry=RetryPolicy(1))
+        error: Any = caught.value
+        assert (error.reason, error.own_reason) == ("ACTION_ERROR", "gone")
+        assert isinstance(error.__cause__, ValidationError)
+        assert error.__cause__.errors()[0]["loc"] == ("id",)
+        for owner, name in ((error, "body"), (error.response, "token")):
+            with pytest.raises(AttributeError, match="was not stored"):
+                getattr(owner, name)
+        assert await wf.step("report", lambda it: it.response.status_code, error) == 404
+        raise error
+
+    async with TestNode(fetching, always_replay=True) as node:
+        with pytest.raises(ActorError, match=r"^ACTION_ERROR") as failed:
+            await fetching.ref(node.client, "r").run()
+        assert failed.value.code == Code.INTERNAL
+
+
+@pytest.mark.skipif(sys.version_info < (3, 11), reason="needs ExceptionGroup")
+async def a_group_keeps_its_errors_and_its_unhandled_rest_fails_the_run() -> None:
+    def both() -> None:
+        raise GROUP("both", [Declined(RECEIPT), KeyError("sku")])
+
+    @workflow
+    async def grouped(wf: Workflow, _: None) -> None:
+        with pytest.raises(GROUP) as caught:
+            await wf.step("both", both, retry=RetryPolicy(1))
+        declined, rest = caught.value.split(Declined)
+        assert [(one.reason, one.receipt) for one in declined.exceptions] == [("DECLINED", RECEIPT)]
+        raise rest
+
+    async with TestNode(grouped, always_replay=True) as node:
+        with pytest.raises(ActorError, match=r"^ACTION_ERROR"):
+            await grouped.ref(node.client, "r").run()
 
 
 async def a_checkpoint_reaches_the_next_attempt(server: str) -> None:

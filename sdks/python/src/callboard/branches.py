@@ -16,7 +16,9 @@ from typing import Any, Protocol
 from . import foreignwaits
 from .foreignwaits import TOLERATED, ForeignWait
 from .losers import BranchTask, current_branch, mark_lost
+from .receivers import Receivers
 from .stablesets import NumberedFuture
+from .workflowfailure import describe_unread
 
 #: The scheduler of the current task. It is unset in the body of a step.
 OWNER: contextvars.ContextVar[Branches | None] = contextvars.ContextVar(
@@ -42,8 +44,8 @@ class Observer(Protocol):
     def has_pending_operations(self) -> bool:
         """Returns whether the function waits for an outcome."""
 
-    def warn_of_wait(self, description: str) -> None:
-        """Reports a foreign wait that has ended."""
+    def warn(self, reason: str, message: str) -> None:
+        """Sends the first warning of each kind."""
 
 
 class Branches:
@@ -54,13 +56,15 @@ class Branches:
         self.is_running = False
         #: The foreign wait to whose end the function is reacting, if operations were pending.
         self.foreign_cause = ""
+        self.receivers = Receivers()
         self._observer: Observer | None = observer
         self._loop = asyncio.get_running_loop()
         self._context = contextvars.Context()
         self._ready: deque[_Callback] = deque()
         self._events: deque[Callable[[], object]] = deque()
         self._deferred: deque[asyncio.Future[None]] = deque()
-        self._tasks: dict[asyncio.Future[Any], None] = {}
+        self._tasks: dict[BranchTask, None] = {}
+        self._failed: list[BranchTask] = []
         self._timers: dict[object, tuple[asyncio.TimerHandle, ForeignWait]] = {}
         self._threads: dict[asyncio.Future[Any], ForeignWait] = {}
         #: The threads that hold back outcomes, each with the future that the function awaits.
@@ -91,6 +95,7 @@ class Branches:
         """Leaves the remaining tasks to the event loop. Queued callbacks still run."""
         self._observer = None
         self._tasks.clear()
+        self._failed.clear()
         self._schedule()
 
     def foreign_wait(self) -> ForeignWait | None:
@@ -101,6 +106,17 @@ class Branches:
         if not waits and self._observer and not self._observer.has_pending_operations():
             waits = [ForeignWait(foreignwaits.of_task(task)) for task in reversed(self._tasks)]
         return min(waits, key=lambda wait: wait.is_uncertain, default=None)
+
+    def report_unread_exceptions(self) -> None:
+        """Warns of a bug in a task that the function has not joined."""
+        for task in (*self._failed, *self._tasks):
+            if (error := task.unread_exception()) is not None:
+                self._warn("UNREAD_EXCEPTION", describe_unread(error))
+        self._failed.clear()
+
+    def report_changed_receivers(self) -> None:
+        """Warns of a running step that has changed an object of the function."""
+        self._warn("ARGUMENTS_CHANGED", self.receivers.describe_change())
 
     def end_race(self, losers: set[asyncio.Future[Any]], has_waited: bool) -> None:
         """Records that `asyncio.wait` returns to the running task while these are pending."""
@@ -168,8 +184,8 @@ class Branches:
         self._holding.append((thread, result))
         if self._hold_until is None:
             self._hold_until = self._loop.time() + THREAD_SECONDS_MAX
-        if self._observer is not None and not TOLERATED.get():
-            self._observer.warn_of_wait(wait.description)
+        if not TOLERATED.get():
+            self._warn_of_wait(wait.description)
 
         def ended(_: object) -> None:
             del self._threads[thread]
@@ -183,8 +199,17 @@ class Branches:
         self._loop.call_later(THREAD_SECONDS_MAX * 1.1, self._schedule, context=self._context)
         return result
 
-    def _forget(self, task: asyncio.Future[Any]) -> None:
+    def _warn(self, reason: str, message: str | None) -> None:
+        if self._observer is not None and message:
+            self._observer.warn(reason, message)
+
+    def _warn_of_wait(self, description: str) -> None:
+        self._warn("FOREIGN_WAIT", f"the function waits for {description}; {foreignwaits.ADVICE}")
+
+    def _forget(self, task: BranchTask) -> None:
         self._tasks.pop(task, None)
+        if self.is_open and task.unread_exception() is not None:
+            self._failed.append(task)
 
     def _forget_cancelled_timers(self) -> None:
         """A loop with `wait_for` leaves one in each round."""
@@ -194,7 +219,7 @@ class Branches:
     def _wake(self, callback: _Callback, description: str, may_block: bool = True) -> None:
         self._ready.append(callback)
         if self._observer is not None and not callback[1].get(TOLERATED):
-            self._observer.warn_of_wait(description)
+            self._warn_of_wait(description)
             if may_block and self._observer.has_pending_operations():
                 self.foreign_cause = description
 
@@ -205,11 +230,12 @@ class Branches:
 
     def _run(self) -> None:
         self._is_scheduled = False
+        self.report_changed_receivers()
         self.is_running = True
         try:
             for _ in range(ROUNDS_PER_SLICE):
-                if self._rounds == ROUNDS_MAX and self._observer is not None:
-                    self._observer.warn_of_wait("a loop that polls with asyncio.sleep(0)")
+                if self._rounds == ROUNDS_MAX:
+                    self._warn_of_wait("a loop that polls with asyncio.sleep(0)")
                 is_settled = not self._ready or self._rounds >= ROUNDS_MAX
                 if is_settled and self._hand_over():
                     self._rounds = 0
@@ -219,6 +245,7 @@ class Branches:
             self._schedule()
         finally:
             self.is_running = False
+            self.receivers.record()
 
     def _run_round(self) -> None:
         self._rounds += 1

@@ -20,6 +20,7 @@ from .losers import SignalWaits
 from .protocol.callboard.host.v1 import workflow_pb2 as pb
 from .protocol.callboard.host.v1.host_pb2 import Cancelled, Turn, TurnResult
 from .protocol.callboard.type.v1.type_pb2 import ActorId, Payload, RetryPolicy
+from .racebranches import ENCLOSING
 from .sortedsets import with_stable_order
 from .stacktraces import stack_trace
 from .streamcalls import StreamCalls
@@ -153,10 +154,13 @@ class Execution:
             outcome = asyncio.shield(self._patches[request.name])
         else:
             outcome = self._start(_Operation(request, body))
+            for branch in () if request.shielded else ENCLOSING.get():
+                branch.add_operation(request.name, outcome)
         self._awaited_outcomes += 1
         has_value = False
         try:
-            response = await outcome
+            with self._branches.receivers.watch(request.name, body and body.function):
+                response = await outcome
             has_value = response.HasField("value")
         except asyncio.CancelledError:
             if request.name and not request.HasField("patch") and not self._ended.is_set():
@@ -198,6 +202,8 @@ class Execution:
         """Answers an idle check when the function has reacted to all earlier responses."""
 
         def answer() -> None:
+            if not check.quick:
+                self._branches.report_unread_exceptions()
             request = pb.WorkflowRequest(idle=check.number)
             if self._number and not check.quick and (wait := self._branches.foreign_wait()):
                 request.foreign_wait.description = wait.description
@@ -216,11 +222,8 @@ class Execution:
         """Returns whether the function waits for an outcome."""
         return self._awaited_outcomes > 0
 
-    def warn_of_wait(self, description: str) -> None:
-        """Reports a foreign wait that has delayed a task."""
-        self._warn("FOREIGN_WAIT", f"the function waits for {description}; {foreignwaits.ADVICE}")
-
-    def _warn(self, reason: str, message: str) -> None:
+    def warn(self, reason: str, message: str) -> None:
+        """Sends the first warning of each kind."""
         if self._number and reason not in self._warnings:
             self._warnings.add(reason)
             self._send(pb.WorkflowRequest(notice=pb.WorkflowNotice(reason=reason, message=message)))
@@ -228,16 +231,18 @@ class Execution:
     def _check_branch(self, request: pb.WorkflowRequest) -> None:
         """Reports a request that a replay may not repeat, before it is sent."""
         if not self._branches.is_running:
-            self._warn(
+            self.warn(
                 "NATIVE_CONCURRENCY",
                 f"{foreignwaits.of_caller().description} runs in a task that the function has not "
                 "created, so a replay may change its order; create the task in the function",
             )
         kind = request.WhichOneof("request")
+        if kind in ("finish", "restart"):
+            self._branches.report_unread_exceptions()
         if kind in ("signal", "finish", "restart") and (
             unread := self._signals.describe_unread(request.signal.signal)
         ):
-            self._warn("OVERLAPPING_WAITS", unread)
+            self.warn("OVERLAPPING_WAITS", unread)
         wait = RACED.get() or (self._branches.foreign_cause if kind == "abandon" else "")
         if not wait:
             return
@@ -308,6 +313,7 @@ class Execution:
             if not task.done():
                 attempt.abort()
                 await asyncio.wait([task], timeout=stop.result().stop_within_ms / 1000)
+        self._branches.report_changed_receivers()
         report = task.result() if task.done() else pb.StepReport()
         operation.request = pb.WorkflowRequest(name=name, report=report)
         self._send(operation.request, operation)

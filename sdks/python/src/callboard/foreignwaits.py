@@ -36,14 +36,27 @@ class ForeignWait:
     is_uncertain: bool = False
 
 
-def of_caller() -> ForeignWait:
-    """Describes the wait that the running code starts."""
+def running_frames() -> list[FrameType]:
+    """Returns the frames of the running task, the outermost first."""
     frames: list[FrameType] = []
     for frame, _ in traceback.walk_stack(sys._getframe()):
         if _module(frame) == "asyncio.events":
             break
         if _module(frame) not in _HOOKS:
             frames.insert(0, frame)
+    return frames
+
+
+def place_of(trace: list[tuple[FrameType, int]]) -> str:
+    """Returns a text such as ` at shop.py:12` for a traceback, preferably outside libraries."""
+    for frame, line in [entry for entry in trace if not _is_library(entry[0])][-1:] or trace[-1:]:
+        return f" at {os.path.basename(frame.f_code.co_filename)}:{line}"
+    return ""
+
+
+def of_caller() -> ForeignWait:
+    """Describes the wait that the running code starts."""
+    frames = running_frames()
     callers = [one for one in frames if not _module(one).startswith(("asyncio.", "anyio."))]
     is_of_library = bool(callers) and _is_library(callers[-1])
     return ForeignWait(_describe(frames, "a timer or a thread"), is_of_library or TOLERATED.get())
@@ -56,12 +69,12 @@ def is_timeout(callback: object) -> bool:
 
 def of_task(task: object) -> str:
     """Describes what a suspended task waits for."""
-    return _describe(_frames(task), "a future")
+    return _describe(task_frames(task), "a future")
 
 
 def external_wait(task: object) -> ForeignWait | None:
     """Returns the task's wait for I/O, or for a global lock, event or queue."""
-    frames = _frames(task)
+    frames = task_frames(task)
     is_external = any(_module(frame).startswith(_IO_MODULES) for frame in frames)
     if frames and _module(frames[-1]) in ("asyncio.locks", "asyncio.queues"):
         lock = frames[-1].f_locals.get("self")
@@ -69,7 +82,8 @@ def external_wait(task: object) -> ForeignWait | None:
     return ForeignWait(of_task(task), is_uncertain=True) if is_external else None
 
 
-def _frames(task: object) -> list[FrameType]:
+def task_frames(task: object) -> list[FrameType]:
+    """Returns the frames of a suspended task, the outermost first."""
     frames = []
     coroutine: Any = task.get_coro() if isinstance(task, asyncio.Task) else None
     while (frame := getattr(coroutine, "cr_frame", None)) is not None:
@@ -86,7 +100,7 @@ def _describe(frames: list[FrameType], construct: str) -> str:
             return f"{construct} at {os.path.basename(frame.f_code.co_filename)}:{frame.f_lineno}"
         if module == "asyncio.timeouts":
             construct = "asyncio.timeout"
-        elif module != "callboard.execution":
+        elif module not in ("callboard.execution", "callboard.racebranches"):
             name = getattr(frame.f_code, "co_qualname", frame.f_code.co_name)
             construct = f"{module.partition('.')[0]}.{name}"
     return construct

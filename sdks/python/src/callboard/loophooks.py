@@ -8,12 +8,14 @@ from __future__ import annotations
 
 import asyncio
 import functools
+import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextvars import Context, copy_context
 from typing import Any
 
 from . import stablesets
 from .branches import OWNER, Branches, outside
+from .racebranches import ENCLOSING
 from .workflowstep import STEP
 
 _MARKER = "_callboard_hooks"
@@ -57,6 +59,8 @@ def _owner(context: Context | None) -> Branches | None:
 class _Hooks:
     def __init__(self, loop: Any) -> None:
         self._call_soon = loop.call_soon
+        self._loop = loop
+        self._call_soon_threadsafe = loop.call_soon_threadsafe
         self._call_at = loop.call_at
         self._call_later = loop.call_later
         self._create_future = loop.create_future
@@ -67,6 +71,13 @@ class _Hooks:
         if (owner := _owner(context)) is None:
             return self._call_soon(callback, *args, context=context)
         return owner.call_soon(callback, args, context or copy_context())
+
+    def call_soon_threadsafe(self, callback: Any, *args: Any, context: Any = None) -> Any:
+        # asyncio uses this method to close an async generator that a loop has left early.
+        owner = _owner(context)
+        if owner is not None and owner.is_running and asyncio._get_running_loop() is self._loop:
+            return self.call_soon(callback, *args, context=context)
+        return self._call_soon_threadsafe(callback, *args, context=context)
 
     def call_at(self, when: float, callback: Any, *args: Any, context: Any = None) -> Any:
         if (owner := _owner(context)) is None:
@@ -83,8 +94,13 @@ class _Hooks:
         return owner.start_timer(start, callback, args, context or copy_context())
 
     def create_future(self) -> Any:
-        owner = _owner(None)
-        return self._create_future() if owner is None else owner.create_future()
+        if (owner := _owner(None)) is None:
+            return self._create_future()
+        future = owner.create_future()
+        if sys._getframe(1).f_globals.get("__name__") == "asyncio.queues":
+            for branch in ENCLOSING.get():
+                branch.add_queue_wait(future)
+        return future
 
     def create_task(self, coro: Any, **options: Any) -> Any:
         if (owner := _owner(options.get("context"))) is None:

@@ -22,9 +22,11 @@ class BranchTask(NumberedTask):
     #: Identifies the race that the task has lost, until the function reads the task again.
     lost_race: object = None
     creator: BranchTask | None = None
+    _is_read = False
 
     def __await__(self) -> Generator[Any, None, Any]:
         self.lost_race = None
+        self._is_read = True
         return super().__await__()
 
     def add_done_callback(self, callback: Any, /, **options: Any) -> None:
@@ -42,11 +44,21 @@ class BranchTask(NumberedTask):
     def result(self) -> Any:
         """Counts as a read."""
         self.lost_race = None
+        self._is_read = True
         return super().result()
+
+    def exception(self) -> BaseException | None:
+        """Counts as a read of the exception."""
+        self._is_read = True
+        return super().exception()
+
+    def unread_exception(self) -> BaseException | None:
+        """Returns the exception if nothing has read it. asyncio still logs it."""
+        return None if self._is_read else self._exception
 
     def has_unread_result(self) -> bool:
         """Returns whether the task has lost, and has returned a value that nothing has read."""
-        if self.lost_race is None or not super().done() or self.cancelled() or self.exception():
+        if self.lost_race is None or not super().done() or self.cancelled() or self._exception:
             return False
         return super().result() is not None
 

@@ -2,7 +2,8 @@
 
 A description is None for plain JSON, the name of a class that has its own encoding, or
 `[CLASS, PARTS]`. PARTS describes the fields by name, or the items by position. A single entry
-applies to all items. Journals store descriptions, so their form must not change.
+applies to all items. A model with `valuedetails` has `[CLASS, None, DETAILS]`.
+Journals store descriptions, so their form must not change.
 """
 
 from __future__ import annotations
@@ -12,34 +13,53 @@ import dataclasses
 import enum
 import functools
 import itertools
-from collections import Counter, OrderedDict, deque
+from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Callable, Mapping
+from datetime import datetime
+from pathlib import PurePath
 from typing import Any
+from zoneinfo import ZoneInfo
 
 from google.protobuf import unknown_fields
 from google.protobuf.message import Message
 
-from . import jsonrecords, jsontext, jsonvalue, loadedclasses
+from . import jsonrecords, jsontext, jsonvalue, loadedclasses, valuedetails
 from .codec import PROTOBUF, any_value
-from .errors import PayloadError, UnfitError
+from .errors import CallError, PayloadError, UnfitError
 from .jsonconverters import SCALARS, is_registered
 from .loadedclasses import name_of
 from .protocol.callboard.type.v1.type_pb2 import Payload
 from .sortedsets import with_stable_order
 
 _MESSAGE = "message "
+_ZONE = "zone "
+_DEFAULTDICT = "defaultdict "
 _SEQUENCES = (list, tuple, set, frozenset, deque)
 _MAPPINGS = (Counter, OrderedDict, dict)
+#: The factories that a defaultdict keeps. A journal must not be able to name any other code.
+_FACTORIES = {kind.__name__: kind for kind in (*_SEQUENCES, *_MAPPINGS, *SCALARS)}
 
 
 def split(value: Any, *, sort: bool = False) -> tuple[Any, Any]:
-    """Returns the JSON value and the description. `sort` sorts mappings. Raises `UnfitError`."""
+    """Returns the JSON value and the description. Raises `UnfitError`.
+
+    With `sort`, the JSON is only for comparisons: mappings are sorted, and errors are summarised.
+    """
     kind = type(value)
     if isinstance(value, Message):
         data = base64.b64encode(value.SerializeToString(deterministic=True))
         return data.decode(), _MESSAGE + value.DESCRIPTOR.full_name
+    if sort and isinstance(value, Exception):
+        return value.to_proto().message if isinstance(value, CallError) else kind.__name__, None
+    if not is_registered(kind) and (zone := valuedetails.zone_of(value)):
+        return SCALARS[datetime].write(value), _ZONE + zone
     if _has_own_encoding(kind):
-        return jsonvalue.converter_for(kind).write(value), name_of(kind)
+        return _split_encoded(value, sort)
+    if isinstance(value, PurePath):
+        return str(value), name_of(kind)
+    if kind is defaultdict and value.default_factory in _FACTORIES.values():
+        plain, types = split(dict(value), sort=sort)
+        return plain, [_DEFAULTDICT + value.default_factory.__name__, types]
     if dataclasses.is_dataclass(kind):
         return _split_fields(kind, jsonrecords.fields_to_send(value), sort)
     if isinstance(value, Mapping):
@@ -106,6 +126,17 @@ def _is_named_tuple(kind: type[Any]) -> bool:
     return issubclass(kind, tuple) and hasattr(kind, "_fields")
 
 
+def _split_encoded(value: Any, sort: bool) -> tuple[Any, Any]:
+    kind = type(value)
+    converter = jsonvalue.converter_for(kind)
+    plain = converter.write(value)
+    if not sort and hasattr(kind, "model_fields"):
+        decoded = converter.read(plain)
+        if type(decoded) is kind and (details := valuedetails.find(value, decoded, split)):
+            return plain, [name_of(kind), None, details]
+    return plain, name_of(kind)
+
+
 def _split_part(path: str, value: Any, sort: bool) -> tuple[Any, Any]:
     try:
         return split(value, sort=sort)
@@ -143,14 +174,24 @@ def _find(name: str) -> Any:
 def _join(plain: Any, types: Any, find: Callable[[str], Any]) -> Any:
     if types is None:
         return plain
+    name: Any
     parts: Any
-    name, parts = (types, None) if isinstance(types, str) else types
+    details: list[Any]
+    name, parts, *details = [types, None] if isinstance(types, str) else types
+    if details:
+        return valuedetails.restore(_join(plain, name, find), details[0], join)
+    if name.startswith(_ZONE):
+        return SCALARS[datetime].read(plain).astimezone(ZoneInfo(name.removeprefix(_ZONE)))
+    if name.startswith(_DEFAULTDICT):
+        return defaultdict(_FACTORIES[name.removeprefix(_DEFAULTDICT)], _join(plain, parts, find))
     if name.startswith(_MESSAGE):
         name, data = name.removeprefix(_MESSAGE), base64.b64decode(plain)
         return read_message(Payload(content_type=PROTOBUF, type_url=name, data=data))
     kind = find(name)
     if _has_own_encoding(kind) or (parts is None and dataclasses.is_dataclass(kind)):
         return jsonvalue.reader(kind)(plain)
+    if issubclass(kind, PurePath):
+        return kind(plain)
     content: Any
     if isinstance(parts, dict):
         content = {key: _join(item, parts.get(key), find) for key, item in plain.items()}

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-import builtins
+import traceback
 from typing import Any
 
-from . import errorclasses
+from . import errorclasses, foreignwaits
+from .errorfields import GROUP
 from .errors import CallError
 from .protocol.callboard.host.v1 import workflow_pb2 as pb
 from .protocol.callboard.host.v1.host_pb2 import TurnResult
@@ -19,16 +20,28 @@ def describe_failure(error: BaseException) -> tuple[pb.WorkflowFinish, TurnResul
     cause = _main_cause(error)
     if isinstance(cause, CallError):
         cause.fill(finish.failure)
-        finish.error_class = errorclasses.describe(cause)
+        finish.error_class = errorclasses.describe(cause, with_cause=False)
         return finish, TurnResult(error=finish.failure)
     describe_exception(cause).fill(finish.exception)
     finish.stack_trace = stack_trace(error)
     return finish, TurnResult(error=finish.exception, stack_trace=finish.stack_trace)
 
 
+def describe_unread(error: BaseException) -> str | None:
+    """Describes a bug in a branch that nothing joins. Callers see this, so it omits the message."""
+    cause = _main_cause(error)
+    if isinstance(cause, CallError):
+        return None
+    place = foreignwaits.place_of(list(traceback.walk_tb(cause.__traceback__)))
+    return (
+        f"a branch has raised {type(cause).__name__}{place}, and the function has not read that "
+        "exception; correct the code, or await the branch"
+    )
+
+
 def _main_cause(error: BaseException) -> BaseException:
     """Unwraps the errors of a TaskGroup. A bug takes precedence, so that it blocks the run."""
-    if not isinstance(error, getattr(builtins, "BaseExceptionGroup", ())):
+    if isinstance(error, CallError) or not isinstance(error, GROUP):
         return error
     group: Any = error
     causes = [_main_cause(one) for one in group.exceptions]

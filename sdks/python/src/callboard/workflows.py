@@ -23,6 +23,7 @@ from .execution import Execution, decode
 from .ids import ActorId
 from .protocol.callboard.host.v1 import workflow_pb2 as pb
 from .protocol.callboard.type.v1.type_pb2 import Payload
+from .racebranches import RaceBranch
 from .ref import Call, CallOptions, JsonRef
 from .sideeffects import fill_target
 from .stepvalues import StepCodec, fingerprint
@@ -228,9 +229,12 @@ class Workflow:
         if not branches:
             raise ValueError(f"race {name!r} needs at least one branch")
         await self._execution.check_usable(name)
+        warn = self._execution.warn
+        rivals = {branch: RaceBranch(f"{self._prefix}{name}/{branch}", warn) for branch in branches}
 
         async def run(branch: str) -> T:
-            return await branches[branch](self.scope(name).scope(branch))
+            handle = self.scope(name).scope(branch)
+            return await rivals[branch].run(lambda: branches[branch](handle))
 
         async def report(branch: str) -> pb.WorkflowResponse:
             with contextlib.suppress(Exception):
@@ -247,6 +251,9 @@ class Workflow:
                 task.cancel()
             raise
         winner = _checked(done.pop().result()).winner
+        for branch, rival in rivals.items():
+            if branch != winner:
+                rival.lose()
         return winner, await tasks[winner]
 
     async def limit(self, name: str, limit: Limit) -> None:

@@ -1,0 +1,119 @@
+"""Notices a step such as `wf.step("pay", cart.pay)` that changes an object of the function.
+
+The step cannot get a copy, because the object may be a client or a service.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import functools
+import itertools
+import sys
+from collections import deque
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from typing import Any
+
+from google.protobuf.message import Message
+
+from . import foreignwaits
+from .losers import current_branch
+
+#: These limits bound the work for each outcome. A change beyond them is not noticed.
+OBJECTS_MAX = 256
+WATCHED_STEPS_MAX = 8
+_SCALARS = (str, bytes, int, float)
+
+
+@dataclass(slots=True)
+class _Watch:
+    objects: list[object]
+    #: The ids of objects that outlive the execution, and that steps may therefore change.
+    shared: set[int]
+    content: list[object] | None = None
+
+
+class Receivers:
+    """Compares objects across the periods in which only steps run, and no branch."""
+
+    def __init__(self) -> None:
+        self._watches: dict[str, _Watch] = {}
+
+    @contextlib.contextmanager
+    def watch(self, name: str, body: object) -> Iterator[None]:
+        """Watches the function's objects that are bound to the body of a step."""
+        bound = _bound_objects(body)
+        if bound and len(self._watches) < WATCHED_STEPS_MAX:
+            variables, shared = _variables()
+            own = set(map(id, _reachable(variables, shared)))
+            if objects := [one for one in bound if id(one) in own and id(one) not in shared]:
+                self._watches[name] = _Watch(objects, shared)
+        try:
+            yield
+        finally:
+            self._watches.pop(name, None)
+
+    def record(self) -> None:
+        """Records the content of the objects, after the branches have run."""
+        for watch in self._watches.values():
+            watch.content = _reachable(watch.objects, watch.shared)
+
+    def describe_change(self) -> str | None:
+        """Describes a change since `record`."""
+        for name, watch in self._watches.items():
+            before, after = watch.content, _reachable(watch.objects, watch.shared)
+            if before and (len(before) != len(after) or not all(map(_is_same, before, after))):
+                return (
+                    f"the step {name!r} has changed its {type(watch.objects[0]).__name__}, which "
+                    "a replay does not repeat; return the new value from the step"
+                )
+        return None
+
+
+def _bound_objects(body: Any) -> list[object]:
+    if isinstance(body, functools.partial):
+        return [*_bound_objects(body.func), *body.args, *body.keywords.values()]
+    return [body.__self__] if hasattr(body, "__self__") else []
+
+
+def _variables() -> tuple[list[object], set[int]]:
+    """Returns the local variables of the running task and its creators, and the shared objects."""
+    frames = foreignwaits.running_frames()
+    task = current_branch()
+    while task is not None and (task := task.creator) is not None:
+        frames = foreignwaits.task_frames(task) + frames
+    frames = [frame for frame in frames if frame.f_globals.get("__package__") != __package__]
+    shared = {id(value) for frame in frames for value in list(frame.f_globals.values())}
+    for outermost in frames[:1]:
+        shared.update(id(outermost.f_locals.get(name)) for name in outermost.f_code.co_freevars)
+    return [value for frame in reversed(frames) for value in frame.f_locals.values()], shared
+
+
+def _reachable(roots: list[object], shared: set[int]) -> list[object]:
+    found = list(roots)
+    for value in found:
+        if len(found) >= OBJECTS_MAX:
+            break
+        if type(value) not in _SCALARS and id(value) not in shared:
+            # The thread of a step can resize a container, and a proxy can raise any exception.
+            with contextlib.suppress(Exception):
+                found += itertools.islice(_parts(value), OBJECTS_MAX - len(found))
+    return found
+
+
+def _parts(value: Any) -> Iterable[object]:
+    if isinstance(value, (dict, list, tuple, set, deque)):
+        return itertools.chain([len(value)], value.values() if isinstance(value, dict) else value)
+    if isinstance(value, Message):
+        return [value.SerializeToString(deterministic=True)]
+    if type(value).__module__.partition(".")[0] in sys.stdlib_module_names:
+        return ()
+    is_record = dataclasses.is_dataclass(value)
+    names = [field.name for field in dataclasses.fields(value)] if is_record else vars(value)
+    # Clients keep their connections and caches in private attributes.
+    return [getattr(value, name) for name in names if not name.startswith("_")]
+
+
+def _is_same(one: object, other: object) -> bool:
+    return one is other or (type(one) is type(other) and type(one) in _SCALARS and one == other)

@@ -1,0 +1,135 @@
+"""Mistakes in a workflow get a warning, and the correct code that resembles them gets none."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import AsyncIterator
+from dataclasses import dataclass
+from typing import Any
+
+import pytest
+
+from callboard import Workflow, workflow
+from callboard.testing import TestNode
+from real_node import binary
+
+
+@dataclass
+class Cart:
+    payments: int = 0
+
+    def pay(self) -> None:
+        self.payments += 1
+
+    def quote(self) -> int:
+        return 5
+
+
+SERVICE = Cart()
+
+
+async def _bug(_: object = None) -> None:
+    raise KeyError("secret")
+
+
+async def losing_queue(wf: Workflow) -> None:
+    queue: asyncio.Queue[Any] = asyncio.Queue()
+    await wf.race("r", item=lambda _: queue.get(), late=lambda wf: wf.now("now"))
+    queue.put_nowait(1)
+    await wf.now("later")
+    assert queue.qsize() == 1
+
+
+async def lost_item(wf: Workflow) -> None:
+    queue: asyncio.Queue[int] = asyncio.Queue()
+    queue.put_nowait(1)
+    queue.put_nowait(2)
+    await wf.race("r", one=lambda _: queue.get(), other=lambda _: queue.get())
+
+
+async def outer_handle(wf: Workflow) -> None:
+    await wf.race("r", never=lambda _: wf.signal("never"), now=lambda wf: wf.now("now"))
+
+
+async def shared_task(wf: Workflow) -> None:
+    shared = asyncio.create_task(wf.signal("never"))
+    await wf.race("r", never=lambda _: shared, now=lambda wf: wf.now("now"))
+    await wf.now("later")
+    assert not shared.done()
+
+
+async def unread_bug(wf: Workflow) -> None:
+    task = asyncio.create_task(_bug())
+    await wf.step("work", int)
+    task.cancel()
+
+
+async def losing_bug(wf: Workflow) -> None:
+    async def loser(wf: Workflow) -> None:
+        try:
+            await wf.signal("never")
+        finally:
+            await _bug()
+
+    await wf.race("r", loser=loser, now=lambda wf: wf.now("now"))
+    await wf.step("work", int)
+
+
+async def joined_bug(wf: Workflow) -> None:
+    await asyncio.gather(_bug(), wf.step("work", int), return_exceptions=True)
+
+
+async def changed_receiver(wf: Workflow) -> None:
+    carts = [Cart()]
+    await asyncio.gather(*(wf.step("pay", cart.pay) for cart in carts))
+
+
+async def harmless_receivers(wf: Workflow) -> None:
+    cart, service = Cart(), SERVICE
+
+    async def quote(name: str) -> None:
+        await wf.step(name, cart.quote)
+        cart.pay()
+
+    await asyncio.gather(quote("a"), quote("b"), wf.step("pay", service.pay))
+
+
+async def unfinished_generator(wf: Workflow) -> None:
+    async def pages() -> AsyncIterator[int]:
+        yield await wf.step("page", int)
+
+    async for _ in pages():
+        break
+    await wf.step("work", int)
+
+
+UNREAD = r"UNREAD_EXCEPTION: .* KeyError at workflow_warning_tests.py:\d+(?!.*secret).*"
+WARNINGS = {
+    losing_queue: "",
+    lost_item: "OVERLAPPING_WAITS: .*from a queue.*",
+    outer_handle: "OUTER_HANDLE: .*'never'.*",
+    shared_task: "",
+    unread_bug: UNREAD,
+    losing_bug: UNREAD,
+    joined_bug: "",
+    changed_receiver: "ARGUMENTS_CHANGED: .*'pay' has changed its Cart.*",
+    harmless_receivers: "",
+    unfinished_generator: "",
+}
+
+
+@pytest.mark.parametrize("body", WARNINGS)
+async def a_run_has_only_the_expected_warning(body: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("CALLBOARD", str(binary()))
+
+    @workflow
+    async def checked(wf: Workflow, _: None) -> None:
+        await body(wf)
+
+    async with TestNode(checked, always_replay=True) as node:
+        run = checked.ref(node.client, "r")
+        await run.run()
+        warnings = (await run.status()).get("warnings", [])
+    text = "\n".join(f"{one['reason']}: {one['message']}" for one in warnings)
+    assert re.fullmatch(WARNINGS[body], text)
