@@ -67,6 +67,11 @@ test("a read of a field that was not stored is reported", async () => {
   assert.match(await run(async (wf) => (await caught(wf, httpError)).response.body), /^FIELD_NOT_STORED.*"body"/);
 });
 
+test("the cause of an ActorError is not stored", async () => {
+  const hiding = () => Promise.reject(new ActorError(Code.ABORTED, "FAILED", "Failed.", { cause: new Error("secret") }));
+  await run(async (wf) => assert.equal((await caught(wf, hiding)).cause, undefined));
+});
+
 test("a handler can pass on the code of a system error", async () => {
   const failed = run(async (wf) => Promise.reject(new ActorError((await caught(wf, () => readFile("no-such-file"))).code, "NO_FILE", "No file.")));
   await assert.rejects(failed, { code: Code.INTERNAL, reason: "NO_FILE" });

@@ -52,9 +52,9 @@ class _PartialObject(SimpleNamespace):
         raise _not_stored(name)
 
 
-def describe(error: BaseException, *, with_cause: bool = True) -> str:
+def describe(error: BaseException) -> str:
     """Returns the error's `error_class`."""
-    stored = errorfields.store(error, with_cause=with_cause)
+    stored = errorfields.store(error)
     text = jsontext.text(stored)
     return text.decode() if any(stored.values()) and len(text) <= ERROR_CLASS_BYTES_MAX else ""
 

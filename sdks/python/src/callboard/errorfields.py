@@ -30,12 +30,13 @@ def is_own(kind: type[Any]) -> bool:
     return issubclass(kind, Exception) and kind not in _SKIPPED
 
 
-def store(error: BaseException, *, with_cause: bool = True, depth: int = 0) -> Stored:
+def store(error: BaseException, *, depth: int = 0) -> Stored:
     """Describes the error. It omits the largest fields until the description fits."""
     if "_callboard_stored" in vars(error):
         return dict(vars(error)["_callboard_stored"])
     values = _values(error)
-    if with_cause and isinstance(error.__cause__, Exception):
+    # Programs wrap an exception in an ActorError to keep its secrets inside the host.
+    if not isinstance(error, CallError) and isinstance(error.__cause__, Exception):
         values["__cause__"] = error.__cause__
     fields = {}
     sizes = {}

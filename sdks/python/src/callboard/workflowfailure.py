@@ -20,7 +20,7 @@ def describe_failure(error: BaseException) -> tuple[pb.WorkflowFinish, TurnResul
     cause = _main_cause(error)
     if isinstance(cause, CallError):
         cause.fill(finish.failure)
-        finish.error_class = errorclasses.describe(cause, with_cause=False)
+        finish.error_class = errorclasses.describe(cause)
         return finish, TurnResult(error=finish.failure)
     describe_exception(cause).fill(finish.exception)
     finish.stack_trace = stack_trace(error)

@@ -17,13 +17,12 @@ export function modelError(error: unknown, stream: string, logger: Logger = stde
   const message = `The model call failed${typeof statusCode === "number" ? ` with status ${statusCode}` : ""}. The host's log has the provider's error.`;
   // An error object of the AI SDK also has the whole prompt, which a JSON logger would write.
   logger.log("warn", "a model call failed", { stream, ...(statusCode !== undefined && { statusCode }), error: errorTextOf(error) });
-  // The step's error has no `cause`, because the journal would store it.
   if (!isRetryable(error)) {
-    return new ActorError(Code.FAILED_PRECONDITION, "MODEL_REJECTED", message);
+    return new ActorError(Code.FAILED_PRECONDITION, "MODEL_REJECTED", message, { cause: error });
   }
   const seconds = APICallError.isInstance(error) ? Number(error.responseHeaders?.["retry-after"]) : 0;
   const tryAgain = seconds > 0 ? Math.min(seconds * 1_000, RETRY_AFTER_MAX_MS) : true;
-  return new ActorError(Code.UNAVAILABLE, "MODEL_UNAVAILABLE", message, { tryAgain });
+  return new ActorError(Code.UNAVAILABLE, "MODEL_UNAVAILABLE", message, { cause: error, tryAgain });
 }
 
 export function errorTextOf(error: unknown): string {

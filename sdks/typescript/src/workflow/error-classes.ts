@@ -35,11 +35,11 @@ export function wireErrorOf(error: object): CallError | undefined {
 }
 
 /** Returns the `error_class` of a thrown value. */
-export function describeError(thrown: unknown, { withCause = true } = {}): string {
+export function describeError(thrown: unknown): string {
   if (typeof thrown !== "object" || thrown === null) {
     return "";
   }
-  const stored = received.get(thrown)?.stored ?? new ErrorWriter(storeError).error(thrown, withCause);
+  const stored = received.get(thrown)?.stored ?? new ErrorWriter(storeError).error(thrown);
   const text = stored.js?.length || stored.fields.length || stored.missing.length ? (writeJson(stored, "error") as string) : "";
   return Buffer.byteLength(text) > ERROR_CLASS_BYTES_MAX ? "" : text;
 }

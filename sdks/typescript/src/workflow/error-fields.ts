@@ -36,10 +36,11 @@ export class ErrorWriter {
     this.#nested = nested;
   }
 
-  error(thrown: object, withCause = true): StoredObject {
+  error(thrown: object): StoredObject {
     const isOmitted = (name: string): boolean =>
       name === "stack" ||
-      (name === "cause" && !withCause) ||
+      // Programs wrap an exception in an `ActorError` to keep its secrets inside the host.
+      (name === "cause" && isCallboardError(thrown)) ||
       (name === "name" && STANDARD_CLASSES.has((thrown as Error).name)) ||
       (STANDARD_FIELDS.has(name) && isCallboardError(thrown));
     const names = new Set([...["name", "message"].filter((name) => name in thrown), ...fieldNames(thrown)]);

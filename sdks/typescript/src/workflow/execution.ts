@@ -303,7 +303,7 @@ export class WorkflowExecution implements BranchObserver {
     const value = this.errorOf(thrown);
     const outcome = { case: "error", value } as const;
     if (isCallboardError(thrown)) {
-      this.#finish({ case: "failure", value }, { outcome }, describeError(thrown, { withCause: false }));
+      this.#finish({ case: "failure", value }, { outcome }, describeError(thrown));
     } else {
       this.#finish({ case: "exception", value }, { outcome, stackTrace: stackTrace(thrown) });
     }

@@ -104,8 +104,7 @@ class Steps:
             except Exception as error:
                 if (converted := step_error(error, is_model=is_model)) is error:
                     raise
-                # The journal would store an explicit cause, with the provider's response.
-                raise converted  # noqa: B904
+                raise converted from error
 
         # When a tool fails, Pydantic AI cancels the parallel ones, at a moment that a replay cannot
         # repeat. Their steps therefore run to their end.
