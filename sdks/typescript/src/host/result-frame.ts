@@ -96,7 +96,7 @@ function writeActor(out: FieldWriter, field: number, { system, type, key }: Acto
   out.end();
 }
 
-function writePayload(out: FieldWriter, field: number, payload: Payload | undefined): void {
+export function writePayload(out: FieldWriter, field: number, payload: Payload | undefined): void {
   if (payload !== undefined) {
     writeString(out.begin(field), 1, payload.contentType);
     writeString(out, 2, payload.typeUrl);
@@ -113,14 +113,14 @@ function writeEntries(out: FieldWriter, field: number, entries: Entries): void {
   }
 }
 
-function writeString(out: FieldWriter, field: number, value = ""): void {
+export function writeString(out: FieldWriter, field: number, value = ""): void {
   if (value !== "") {
     // JavaScript callers can pass any value as a name.
     out.string(field, String(value));
   }
 }
 
-function writeInteger(out: FieldWriter, field: number, value: number): void {
+export function writeInteger(out: FieldWriter, field: number, value: number): void {
   if (value !== 0) {
     out.integer(field, BigInt(value));
   }

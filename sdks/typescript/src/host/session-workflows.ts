@@ -12,6 +12,7 @@ import type { AttemptRegistry } from "./attempt-registry.js";
 import * as frames from "./frames.js";
 import type { Push } from "./step-updates.js";
 import type { StreamWrites } from "./stream-writes.js";
+import { workflowRequest } from "./workflow-frame.js";
 
 export class SessionWorkflows implements WorkflowEnvironment {
   readonly executions = new Map<bigint, WorkflowExecution>();
@@ -71,7 +72,7 @@ export class SessionWorkflows implements WorkflowEnvironment {
   }
 
   send(value: WorkflowRequest): void {
-    this.#push(frames.encodeFrame({ case: "workflowRequest", value }));
+    this.#push(workflowRequest(value));
   }
 
   write({ spec }: WorkflowExecution, write: StreamWrite): Promise<CallOutcome> {

@@ -82,7 +82,10 @@ export function runStep(execution: WorkflowExecution, step: Step, resolve: (valu
     execution.announce = undefined;
     first.onReport = undefined;
     first.isReported = first.report !== undefined;
-    execution.request(step, { case: "step", value: { ...settings, sendsUpdates, mayBeEager, started: true, report: first.report } }, follow, fail);
+    // A spread that adds a property is slow.
+    const { $typeName, retry, timeoutMs } = settings;
+    const value = { $typeName, retry, timeoutMs, arguments: settings.arguments, sendsUpdates, mayBeEager, nonce, started: true, report: first.report };
+    execution.request(step, { case: "step", value }, follow, fail);
   };
   const immediate = first.report === undefined ? setImmediate(announce) : undefined;
   current = eager = first;
