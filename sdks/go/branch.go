@@ -28,24 +28,30 @@ type AnyBranch interface {
 // Go starts a branch, and returns when the branch first waits. Only one branch runs at a time, in the same order in
 // every replay, so branches can share variables without a lock. Their steps run in parallel. A panic blocks the run.
 func Go[T any](wf *Workflow, f func(*Workflow) (T, error)) *Branch[T] {
-	return startBranch(wf, f, func(_ *Workflow, _ T, err error) {
+	return startBranch(wf, "", f, func(wf *Workflow, _ T, err error) {
 		if _, panicked := err.(panicError); panicked {
+			wf.execution.locked(func() { wf.execution.unread.markRead(wf.branch) })
 			wf.execution.finish(nil, err)
 		}
 	})
 }
 
-// startBranch runs f and then atEnd in a new branch.
-func startBranch[T any](wf *Workflow, f func(*Workflow) (T, error), atEnd func(*Workflow, T, error)) *Branch[T] {
+// startBranch runs f and then atEnd in a new branch. In a race, f gets a handle with the prefix raceScope.
+func startBranch[T any](wf *Workflow, raceScope string, f func(*Workflow) (T, error), atEnd func(*Workflow, T, error)) *Branch[T] {
 	x := wf.execution
-	b := &Branch[T]{execution: x}
+	b := &Branch[T]{execution: x, state: branches.Branch{RaceScope: raceScope}}
 	if err := x.enter("callboard.Go", func(t *branches.Thread) error {
 		b.state.Parent = cmp.Or(t.Branch, wf.branch)
 		inner := *wf
 		inner.branch = &b.state
+		scoped := inner
+		scoped.prefix = cmp.Or(raceScope, wf.prefix)
 		x.scheduler.Start(t, &b.state, func() {
-			guard(func() (T, error) { return f(&inner) }, func(value T, err error) {
+			guard(func() (T, error) { return f(&scoped) }, func(value T, err error) {
 				b.value, b.err = value, err
+				if x.isBug(err) {
+					x.locked(func() { x.unread.add(&b.state, f, err) })
+				}
 				atEnd(&inner, value, err)
 			})
 		})
@@ -64,7 +70,12 @@ func (b *Branch[T]) Wait() (T, error) {
 	if _, err := First(b); err != nil {
 		return *new(T), err
 	}
-	return b.value, b.err
+	return b.value, b.readError()
+}
+
+func (b *Branch[T]) readError() error {
+	b.execution.locked(func() { b.execution.unread.markRead(&b.state) })
+	return b.err
 }
 
 // Cancel stops the branch and the branches that it has started. Their pending and later operations fail with
@@ -132,7 +143,7 @@ func All[T any](all ...*Branch[T]) ([]T, error) {
 		index, err := all[0].execution.awaitFirst(states)
 		if err != nil {
 			return nil, err
-		} else if err := running[index].err; err != nil {
+		} else if err := running[index].readError(); err != nil {
 			return nil, err
 		}
 		running, states = slices.Delete(running, index, index+1), slices.Delete(states, index, index+1)
@@ -152,11 +163,12 @@ func Race[T any](wf *Workflow, name string, candidates map[string]func(*Workflow
 		return "", value, fmt.Errorf("the race %q needs at least one branch, and must not be inside a step", name)
 	}
 	outcomes := map[string]*promise[T]{}
+	started := map[string]*Branch[T]{}
 	var decision promise[string]
 	for _, key := range slices.Sorted(maps.Keys(candidates)) {
 		outcome, f := new(promise[T]), candidates[key]
 		outcomes[key] = outcome
-		startBranch(wf, func(wf *Workflow) (T, error) { return f(wf.Scope(name).Scope(key)) }, func(wf *Workflow, value T, err error) {
+		started[key] = startBranch(wf, wf.Scope(name).Scope(key).prefix, f, func(wf *Workflow, value T, err error) {
 			outcome.set(x, value, err)
 			response, err := wf.request(name, &hostv1.WorkflowRequest{Request: &hostv1.WorkflowRequest_RaceBranch{RaceBranch: key}}, nil)
 			decision.set(x, response.GetWinner(), err)
@@ -165,6 +177,14 @@ func Race[T any](wf *Workflow, name string, candidates map[string]func(*Workflow
 	if winner, err = decision.wait(x); err != nil || outcomes[winner] == nil {
 		return "", value, cmp.Or(err, fmt.Errorf("the race %q no longer has its winner %q", name, winner))
 	}
+	x.locked(func() {
+		for key, b := range started {
+			b.state.LostRace = key != winner
+		}
+		for _, o := range x.requests.awaited {
+			x.requests.checkHandle(o)
+		}
+	})
 	value, err = outcomes[winner].wait(x)
 	return winner, value, err
 }

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/anypb"
 
+	"callboard.invalid/callboard/internal/errorchain"
 	"callboard.invalid/callboard/pb/typev1"
 )
 
@@ -84,12 +85,17 @@ func (e *Error) Is(target error) bool {
 	if other, ok := target.(*Error); ok {
 		return other != nil && e.Reason == other.Reason
 	}
-	return target == context.Canceled && (e.Code == codes.Canceled || e.Reason == "OPERATION_STOPPED") ||
+	return target == context.Canceled && (e.Code == codes.Canceled || e.Reason == "OPERATION_STOPPED" || e.Reason == "RUN_CANCELLED") ||
 		target == context.DeadlineExceeded && e.Code == codes.DeadlineExceeded
 }
 
-// GRPCStatus makes [status.Code] work for the error.
-func (e *Error) GRPCStatus() *status.Status { return status.New(e.Code, e.Error()) }
+// GRPCStatus makes [status.Code] work for the error. If a workflow's step has returned a gRPC error, it is that status.
+func (e *Error) GRPCStatus() *status.Status {
+	if own := errorchain.Status(e.cause); own != nil && e.Crashed {
+		return own
+	}
+	return status.New(e.Code, e.Error())
+}
 
 // Reason returns the reason of the [Error] in err's chain, or "".
 func Reason(err error) string {

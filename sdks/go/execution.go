@@ -42,6 +42,7 @@ type execution struct {
 
 	// The scheduler's lock guards these fields.
 	requests      requestTable
+	unread        unreadErrors
 	compensations map[string]compensation
 	patches       map[string]*promise[bool]
 	refusals      map[*branches.Thread]uint32
@@ -113,6 +114,10 @@ func (x *execution) locked(f func()) {
 	f()
 }
 
+func (x *execution) warn(reason, message string) {
+	x.locked(func() { x.requests.Notice(reason, message, false) })
+}
+
 // finish ends the turn with the outcome of the function, or with an earlier panic of a branch.
 func (x *execution) finish(value *Payload, cause error) {
 	if x.finishing.CompareAndSwap(false, true) {
@@ -147,7 +152,11 @@ func (x *execution) errorOf(response *hostv1.WorkflowResponse) error {
 	if failure == nil {
 		return nil
 	}
-	failure.cause = errorchain.Decode(response.ErrorClass, failure, func(own error) { x.restored.Store(&own, failure) })
+	failure.cause = errorchain.Decode(response.ErrorClass, errorchain.Owner{
+		Outer: failure, Unrelated: ErrSuspended,
+		Restored: func(own error) { x.restored.Store(&own, failure) },
+		Warn:     func(message string) { x.warn(branches.ErrorNotRestored, message) },
+	})
 	return failure
 }
 
@@ -155,7 +164,7 @@ func (x *execution) errorOf(response *hostv1.WorkflowResponse) error {
 func (x *execution) operationErrorOf(err error) error {
 	if _, isDeclared := errors.AsType[*Error](err); !isDeclared {
 		for own, failure := range x.restored.Range {
-			if errors.Is(err, *own.(*error)) {
+			if errorchain.Contains(err, *own.(*error)) {
 				return failure.(*Error)
 			}
 		}
@@ -289,6 +298,10 @@ func (x *execution) exchange(t *branches.Thread, o *operation) error {
 	}
 	o.owner, o.ended = t.Branch, branches.Event{}
 	x.requests.checkLosers(o)
+	x.requests.checkHandle(o)
+	if o.request.GetFinish() != nil || o.request.GetRestart() != nil {
+		x.unread.report(x)
+	}
 	err := x.requests.send(o.request, func(response *hostv1.WorkflowResponse) { x.onResponse(o, response) })
 	if err == nil && !x.requests.await(t, o) {
 		return ErrSuspended
@@ -341,7 +354,7 @@ func (x *execution) reportIdle(answer *hostv1.WorkflowRequest) {
 	x.locked(func() {
 		x.scheduler.Enqueue(func() {
 			x.mayMiss = x.turn.hasUpdates()
-			x.requests.checkContexts()
+			x.unread.report(x)
 			x.requests.post(answer)
 		})
 	})

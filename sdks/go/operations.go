@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"google.golang.org/grpc/codes"
 
@@ -108,20 +109,14 @@ func (q *requestTable) watch(ctx context.Context) {
 	context.AfterFunc(q.turn.Context, func() { stop() })
 }
 
-// checkContexts warns before a suspension if the run may depend on a timer that cancels a context. The runtime does not
-// show timers, so it looks for another operation that will wake the function.
-func (q *requestTable) checkContexts() {
-	var cancellable []string
-	for _, o := range q.awaited {
-		if o.ctx != nil && o.ctx.Done() != nil {
-			cancellable = append(cancellable, o.request.Name)
-		} else if wait := o.request.GetSignal(); wait == nil || wait.TimeoutMs != nil {
-			return
+// checkHandle warns about an operation of a race's loser that the node does not stop, because it is outside the branch's
+// scope. The host cannot stop it either, because stored runs have its outcome.
+func (q *requestTable) checkHandle(o *operation) {
+	for b := o.branch; b != nil && o.request.GetRaceBranch() == "" && !o.isCancelled(); b = b.Parent {
+		if b.LostRace && !strings.HasPrefix(o.request.Name, b.RaceScope) {
+			q.Notice(branches.OuterHandle, fmt.Sprintf("the operation %q continues although its branch %q has lost a race; "+
+				"use the handle that the branch receives", o.request.Name, strings.TrimSuffix(b.RaceScope, "/")), false)
 		}
-	}
-	if len(cancellable) > 0 {
-		q.Notice(branches.ForeignWait, fmt.Sprintf("%q waits with a context, which a timer such as time.AfterFunc cannot cancel while "+
-			"the run is suspended; use Branch.Cancel, callboard.Race or the operation's timeout", slices.Min(cancellable)), false)
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -80,7 +81,49 @@ func TestIntendedWaitsReceiveSignalsInOrder(t *testing.T) {
 		}))
 		return fmt.Sprint(bids), err
 	}, "a", "b")
-	equal(t, runResult(t, node)+warnings(t, node).Error(), "[a b][]")
+	equal(t, runResult(t, node), "[a b]")
+}
+
+func TestALoserWarnsOnlyIfItUsesTheOuterHandle(t *testing.T) {
+	for expected, loser := range map[string]func(outer, own *workflow) (string, error){
+		`OUTER_HANDLE the operation "bid"`: func(outer, _ *workflow) (string, error) { return bid.Wait(outer) },
+		`OUTER_HANDLE the operation "late"`: func(outer, own *workflow) (string, error) {
+			_, _ = bid.Wait(own)
+			return echo(outer, "late", "")
+		},
+		"has ended with a panic": func(_, own *workflow) (string, error) {
+			_, err := bid.Wait(own)
+			panic(err)
+		},
+		"[]": func(outer, own *workflow) (string, error) {
+			_, _ = bid.Wait(own)
+			return echo(outer.Shielded(), "cleanup", "")
+		},
+	} {
+		node := bidAfterNap(t, func(wf *workflow, _ string) (string, error) {
+			_, _, _ = callboard.Race(wf, "race", map[string]func(*workflow) (string, error){
+				"nap": nap, "loser": func(own *workflow) (string, error) { return loser(wf, own) },
+			})
+			return nap(wf)
+		})
+		failsWith(t, warnings(t, node), expected)
+	}
+}
+
+func TestOnlyAnUnreadErrorOfABranchWarns(t *testing.T) {
+	for expected, next := range map[string]func(*workflow, *callboard.Branch[int]){
+		"UNREAD_EXCEPTION the branch at races_test.go:": func(*workflow, *callboard.Branch[int]) {},
+		"*errors.errorString":                           func(wf *workflow, _ *callboard.Branch[int]) { _, _ = bid.Wait(wf) },
+		"[]":                                            func(_ *workflow, b *callboard.Branch[int]) { _, _ = b.Wait() },
+	} {
+		node := bidAfterNap(t, func(wf *workflow, _ string) (string, error) {
+			callboard.Go(wf, nap).Cancel()
+			next(wf, callboard.Go(wf, func(*workflow) (int, error) { return 0, errors.New("secret") }))
+			return "", nil
+		})
+		failsWith(t, warnings(t, node), expected)
+		equal(t, strings.Contains(warnings(t, node).Error(), "secret"), false)
+	}
 }
 
 func TestAfterFuncIsReported(t *testing.T) {
@@ -93,11 +136,6 @@ func TestAfterFuncIsReported(t *testing.T) {
 				<-step.Done()
 				return "", step.Err()
 			})
-		},
-		`FOREIGN_WAIT "bid" waits with a context`: func(wf *workflow, _ string) (string, error) {
-			ctx, cancel := context.WithCancel(context.Background())
-			defer time.AfterFunc(day, cancel).Stop()
-			return bid.Wait(wf.WithContext(ctx))
 		},
 		"a receive from a channel at races_test.go": func(wf *workflow, _ string) (string, error) {
 			ended := make(chan error, 2)

@@ -1,15 +1,20 @@
 package callboard
 
 import (
+	"bytes"
 	"context"
 	"fmt"
+	"reflect"
 	"time"
 
 	"callboard.invalid/callboard/internal/attempts"
+	"callboard.invalid/callboard/internal/branches"
+	"callboard.invalid/callboard/internal/deepcopy"
 	"callboard.invalid/callboard/pb/hostv1"
 )
 
 // StepContext is the context of one attempt of a step or a compensation. It ends when the attempt must abort.
+// It has a deadline if the step has a Timeout.
 type StepContext struct {
 	context.Context
 	Attempt        int    // starts at 1
@@ -19,13 +24,18 @@ type StepContext struct {
 	writers    *writerSet
 	updates    *attempts.Attempt
 	checkpoint *Payload
+	onRejected func(error) // of a checkpoint
 }
 
 // Heartbeat records the step's progress, in at most 16 KiB. The next attempt reads it with [Checkpoint].
+// The host logs the first error of each attempt.
 func (c *StepContext) Heartbeat(checkpoint any) error {
 	payload, err := encodeStored("checkpoint", checkpoint, smallValueBytesMax)
 	if err == nil && c.updates != nil {
+		keepZones(payload, checkpoint, reflect.TypeOf(checkpoint), smallValueBytesMax)
 		c.updates.SetCheckpoint(payload)
+	} else if err != nil && c.onRejected != nil {
+		c.onRejected(err)
 	}
 	return err
 }
@@ -55,14 +65,23 @@ func StepWith[T any](wf *Workflow, name string, o StepOptions[T], body func(*Ste
 }
 
 // StepWithArgument is like [StepWith], but passes an argument to body. The journal keeps a fingerprint of the argument,
-// and a replay that computes another argument blocks the run. Each attempt gets a copy, if JSON keeps the value exactly.
+// and a replay that computes another argument blocks the run. Each attempt gets a deep copy.
 func StepWithArgument[A, T any](wf *Workflow, name string, argument A, o StepOptions[T], body func(*StepContext, A) (T, error)) (T, error) {
 	payload, err := encodeArgument(argument)
 	if err != nil {
 		return *new(T), fmt.Errorf("the step %q: %w", name, err)
 	}
-	argument = copyArgument(argument)
-	return runStep(wf, name, payload, o, func(ctx *StepContext) (T, error) { return body(ctx, copyArgument(argument)) })
+	// The body runs later, and not in a replay, so it must not share a mutable value with the function.
+	argument = deepcopy.Of(argument)
+	return runStep(wf, name, payload, o, func(ctx *StepContext) (T, error) {
+		defer func() {
+			if after, _ := encodeArgument(argument); !bytes.Equal(after.Data, payload.Data) {
+				wf.execution.warn(branches.ArgumentsChanged, fmt.Sprintf("a part of the argument of the step %q cannot be copied, and has "+
+					"changed during the step, which a replay does not run; return the new value from the step", wf.prefix+name))
+			}
+		}()
+		return body(ctx, deepcopy.Of(argument))
+	})
 }
 
 func runStep[T any](wf *Workflow, name string, argument *Payload, o StepOptions[T], body func(*StepContext) (T, error)) (T, error) {
@@ -70,7 +89,7 @@ func runStep[T any](wf *Workflow, name string, argument *Payload, o StepOptions[
 	step := newStep(x, &hostv1.StepOperation{Retry: o.Retry.proto(), TimeoutMs: millis(o.Timeout), Limit: o.Limit.proto(), Arguments: argument}, body)
 	step.request.HasUndo = o.Undo != nil
 	step.undo = func(undo *hostv1.UndoOperation) error {
-		return runUndoStep(x, undo, func(ctx *StepContext) error {
+		return runUndoStep(wf, undo, func(ctx *StepContext) error {
 			result, err := undoneResult(undo, decodeStored[T])
 			if err != nil {
 				return err
@@ -85,12 +104,13 @@ func runStep[T any](wf *Workflow, name string, argument *Payload, o StepOptions[
 	return decodeStored[T]("result", response.GetValue())
 }
 
-func runUndoStep(x *execution, undo *hostv1.UndoOperation, body func(*StepContext) error) error {
+func runUndoStep(wf *Workflow, undo *hostv1.UndoOperation, body func(*StepContext) error) error {
+	x := wf.execution
 	step := newStep(x, new(hostv1.StepOperation), func(ctx *StepContext) (None, error) {
 		ctx.StepKey = undo.IdempotencyKey
 		return None{}, body(ctx)
 	})
-	step.request.Name = undo.Name
+	step.request.Name, step.ctx = undo.Name, valuesOf(wf.ctx)
 	_, err := x.perform(step)
 	return err
 }
@@ -108,6 +128,7 @@ func newStep[T any](x *execution, settings *hostv1.StepOperation, body func(*Ste
 		}
 		payload, err := encodeStored("result", value, x.turn.executor.limits.GetPayloadBytesMax())
 		if err == nil {
+			keepZones(payload, value, reflect.TypeFor[T](), x.turn.executor.limits.GetPayloadBytesMax())
 			_, err = decodeStored[T]("result", payload) // a stored result that cannot be read could not be replaced
 		}
 		if err != nil {

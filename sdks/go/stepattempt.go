@@ -1,21 +1,27 @@
 package callboard
 
 import (
+	"context"
 	"reflect"
 	"runtime"
 	"slices"
+	"sync"
 	"time"
 
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/codes"
 
 	"callboard.invalid/callboard/internal/attempts"
+	"callboard.invalid/callboard/internal/backoff"
 	"callboard.invalid/callboard/internal/errorchain"
 	"callboard.invalid/callboard/pb/hostv1"
 )
 
 // watchDelay is how long an attempt runs before the host asks to be told when to abort it.
 const watchDelay = 100 * time.Millisecond
+
+// stopWaitMax is how long a failure after the deadline waits for the node to stop the attempt.
+const stopWaitMax = 2 * time.Second
 
 type stepBody func(*StepContext) (*hostv1.StepReport, error)
 
@@ -25,6 +31,7 @@ type stepAttempt struct {
 	step      *operation
 	frame     *hostv1.StepAttempt
 	updates   *attempts.Attempt
+	rejected  sync.Once
 	reported  bool // guarded by the scheduler's lock
 }
 
@@ -39,13 +46,16 @@ func (a *stepAttempt) run() {
 	x, name := a.execution, a.step.request.Name
 	ctx, span := x.turn.executor.registry.tracer.Start(a.updates.Context, x.turn.Self().Type+"/"+name)
 	span.SetAttributes(attribute.Int("callboard.attempt", int(a.frame.Number)))
+	bodyCtx, cancel := bodyContext(ctx, a.step)
+	defer cancel()
 	step := &StepContext{
-		Context: ctx, Attempt: int(a.frame.Number), IdempotencyKey: a.frame.IdempotencyKey, checkpoint: a.frame.Checkpoint,
-		updates: a.updates, writers: &writerSet{ctx: ctx, turn: x.turn, part: name, isStep: true},
+		Context: bodyCtx, Attempt: int(a.frame.Number), IdempotencyKey: a.frame.IdempotencyKey, checkpoint: a.frame.Checkpoint,
+		updates: a.updates, writers: &writerSet{ctx: ctx, turn: x.turn, part: name, isStep: true}, onRejected: a.logRejected,
 	}
 	defer time.AfterFunc(watchDelay, func() { x.locked(a.watch) }).Stop()
 	guard(func() (*hostv1.StepReport, error) { return runStepBody(x, a.step.body, step) }, func(report *hostv1.StepReport, err error) {
 		if err != nil {
+			a.awaitTimeout(bodyCtx)
 			if ctx.Err() == nil { // an error is the usual response to an abort
 				x.logUnexpected("the step failed", err, "step", name, "attempt", a.frame.Number)
 			}
@@ -58,6 +68,19 @@ func (a *stepAttempt) run() {
 		a.updates.Abort()
 		x.locked(func() { a.report(report) })
 	})
+}
+
+// awaitTimeout lets the node end an overdue attempt, so that its error is STEP_TIMED_OUT whichever timer fires first.
+func (a *stepAttempt) awaitTimeout(body context.Context) {
+	if deadline, ok := body.Deadline(); ok && time.Until(deadline) <= 0 {
+		backoff.Sleep(a.updates.Context, stopWaitMax)
+		a.updates.Abort()
+	}
+}
+
+// logRejected logs the error of a heartbeat, which callers often ignore.
+func (a *stepAttempt) logRejected(err error) {
+	a.rejected.Do(func() { a.execution.logUnexpected("the checkpoint was not stored", err, "step", a.step.request.Name) })
 }
 
 func (a *stepAttempt) watch() {

@@ -72,16 +72,11 @@ func encodeArgument(argument any) (*Payload, error) {
 	return &Payload{ContentType: mediaJSON, Data: data}, err
 }
 
-// copyArgument separates the function's value from that of a step's body, which runs later and not in a replay.
-func copyArgument[A any](argument A) (copied A) {
-	if message, ok := any(argument).(proto.Message); ok {
-		if clone, ok := proto.Clone(message).(A); ok {
-			return clone
+// keepZones adds the locations of times to a payload of encodeStored that only the workflow's own code reads.
+func keepZones(payload *Payload, value any, reader reflect.Type, bytesMax uint32) {
+	if _, isRaw := value.(*Payload); !isRaw && payload.ContentType == mediaJSON {
+		if data := exactjson.AddZones(payload.Data, value, reader); checkSize("value", len(data), bytesMax) == nil {
+			payload.Data = data
 		}
 	}
-	data, err := exactjson.MarshalWithMessages("argument", argument)
-	if err != nil || exactjson.UnmarshalWithMessages("argument", data, &copied) != nil || !reflect.DeepEqual(argument, copied) {
-		return argument
-	}
-	return copied
 }

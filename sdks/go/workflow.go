@@ -35,12 +35,13 @@ func (wf *Workflow) Scope(name string) *Workflow {
 // Shielded returns a handle whose operations also run after a cancellation of the run, the branch or the context.
 func (wf *Workflow) Shielded() *Workflow {
 	shielded := *wf
-	shielded.shielded, shielded.ctx = true, nil
+	shielded.shielded, shielded.ctx = true, valuesOf(wf.ctx)
 	return &shielded
 }
 
 // WithContext returns a handle whose operations stop when ctx is cancelled. They then fail with OPERATION_STOPPED,
 // which matches [context.Canceled]. A context with a deadline blocks the run, because a replay cannot repeat its timer.
+// Steps and their compensations receive the values of ctx.
 func (wf *Workflow) WithContext(ctx context.Context) *Workflow {
 	if x := wf.execution; ctx != nil {
 		x.locked(func() { x.requests.watch(ctx) })
@@ -173,7 +174,7 @@ func (i Invocation[Out]) Call(wf *Workflow, name string) (Out, error) {
 		}
 		compensating := i.undo(reply)
 		if compensating == nil {
-			return runUndoStep(wf.execution, undo, func(*StepContext) error { return nil })
+			return runUndoStep(wf, undo, func(*StepContext) error { return nil })
 		}
 		call, err := compensating.encode(wf.execution)
 		if err == nil {

@@ -11,6 +11,10 @@ const (
 	ForeignWait       = "FOREIGN_WAIT"
 	NativeConcurrency = "NATIVE_CONCURRENCY"
 	OverlappingWaits  = "OVERLAPPING_WAITS"
+	OuterHandle       = "OUTER_HANDLE"
+	UnreadException   = "UNREAD_EXCEPTION"
+	ArgumentsChanged  = "ARGUMENTS_CHANGED"
+	ErrorNotRestored  = "ERROR_NOT_RESTORED"
 )
 
 // Remedy ends the message about a foreign wait.

@@ -35,7 +35,9 @@ type Branch struct {
 	Ended     Event
 	Parent    *Branch
 	Cancelled bool
-	Lost      bool // another branch has ended first, and the function has not waited for this one since
+	Lost      bool   // another branch has ended first, and the function has not waited for this one since
+	RaceScope string // the prefix of its own operations, if it is a branch of Race
+	LostRace  bool
 }
 
 // Loser returns the branch or its nearest ancestor that has lost, or nil.

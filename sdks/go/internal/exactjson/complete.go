@@ -41,7 +41,11 @@ func (c completeness) check(v reflect.Value) *pathError {
 		if !c.typedByReader && !c.neverRead && held.IsValid() && losesType(held.Type()) {
 			return problemf("a %v in an interface would be read back as another type; use a typed field", held.Type())
 		}
-		return c.check(v.Elem())
+		problem := c.check(v.Elem())
+		if problem != nil && v.Type() == reflect.TypeFor[error]() {
+			return problemf("JSON cannot hold a value of type error; use a string field with its message or code")
+		}
+		return problem
 	case reflect.Pointer:
 		return c.check(v.Elem())
 	case reflect.Struct:
@@ -75,6 +79,10 @@ func (c completeness) checkStruct(v reflect.Value, s *shape) *pathError {
 				return err.under(".%s", f.name)
 			}
 		} else if !isBlank(v.Field(f.index)) {
+			if c.neverRead {
+				return problemf("a replay cannot compare an unexported field; export it, give %v a method MarshalJSON, "+
+					"or tag the field `json:\"-\"` to pass it without a comparison", v.Type()).under(".%s", f.name)
+			}
 			return problemf("an unexported field would be lost; export it, or tag it `json:\"-\"`").under(".%s", f.name)
 		}
 	}

@@ -14,7 +14,7 @@ import (
 
 var messageOptions = json.JoinOptions(options,
 	json.WithMarshalers(json.JoinMarshalers(json.MarshalToFunc(writeMessage), scalarMarshalers)),
-	json.WithUnmarshalers(json.JoinUnmarshalers(json.UnmarshalFromFunc(readMessage), unmarshalers)),
+	json.WithUnmarshalers(json.JoinUnmarshalers(json.UnmarshalFromFunc(readMessage), json.UnmarshalFromFunc(readZoned), unmarshalers)),
 )
 
 // MarshalWithMessages is like Marshal, but writes the protobuf messages in the value as ProtoJSON.

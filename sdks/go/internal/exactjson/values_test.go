@@ -109,16 +109,16 @@ func TestALossIsFoundWithoutReadingTheValueBack(t *testing.T) {
 	}
 	now := time.Now()
 	for want, value := range map[string]any{
-		"reply[0].cents: the field would be lost": []receipt{{now, 1}},
-		"reply.cents: the field would be lost":    nested{receipt{now, 1}},
-		"reply.Note: the field would be lost":     indirectly{hiddenTime{now}, "a"},
-		"reply.a.Unit: the field would be lost":   map[string]numbered{"a": {big.NewInt(1), "kg"}},
-		"reply.ID: the field would be lost":       both{Payer: &Payer{"1"}},
-		"reply.Name: the field would be lost":     &renamed{Party: Party{Name: "a"}},
-		"reply.v: the time's offset":              box[time.Time]{now.In(time.FixedZone("", 3208))},
-		"reply.v.s: an unexported field":          box[error]{errFailing},
-		"reply.rest[1]: ":                         priced[[]float64]{1, []float64{0, math.NaN()}},
-		"reply.rest: ":                            priced[failing]{},
+		"reply[0].cents: the field would be lost":         []receipt{{now, 1}},
+		"reply.cents: the field would be lost":            nested{receipt{now, 1}},
+		"reply.Note: the field would be lost":             indirectly{hiddenTime{now}, "a"},
+		"reply.a.Unit: the field would be lost":           map[string]numbered{"a": {big.NewInt(1), "kg"}},
+		"reply.ID: the field would be lost":               both{Payer: &Payer{"1"}},
+		"reply.Name: the field would be lost":             &renamed{Party: Party{Name: "a"}},
+		"reply.v: the time's offset":                      box[time.Time]{now.In(time.FixedZone("", 3208))},
+		"reply.v: JSON cannot hold a value of type error": box[error]{errFailing},
+		"reply.rest[1]: ":                                 priced[[]float64]{1, []float64{0, math.NaN()}},
+		"reply.rest: ":                                    priced[failing]{},
 	} {
 		if _, err := Marshal("reply", value); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%T: got %v, want %q", value, err, want)

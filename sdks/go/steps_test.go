@@ -1,0 +1,205 @@
+package callboard_test
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"math/big"
+	"net"
+	"net/url"
+	"os"
+	"path/filepath"
+	"syscall"
+	"testing"
+	"time"
+	_ "time/tzdata"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"callboard.invalid/callboard"
+	"callboard.invalid/callboard/callboardtest"
+)
+
+var singleAttempt = callboard.StepOptions[string]{Retry: callboard.RetryPolicy{Attempts: 1}}
+
+func changeInStep[T any](wf *workflow, argument T, change func(T) string) (string, error) {
+	return callboard.StepWithArgument(wf, "change", argument, singleAttempt, func(_ *stepContext, value T) (string, error) { return change(value), nil })
+}
+
+func TestAStepChangesOnlyItsCopyOfTheArgument(t *testing.T) {
+	type draft struct {
+		Tags  []string
+		Extra map[string]any
+		Total *big.Int
+		Terms []*durationpb.Duration
+	}
+	node := startRun(t, callboardtest.Options{}, func(wf *workflow, _ string) (string, error) {
+		own := &draft{nil, map[string]any{"n": 1}, big.NewInt(5), []*durationpb.Duration{{Seconds: 3}}}
+		seen, err := changeInStep(wf, own, func(d *draft) string {
+			d.Extra["n"], d.Terms[0].Seconds = d.Extra["n"].(int)+1, 4
+			return fmt.Sprint(d.Tags == nil, d.Total.SetInt64(6))
+		})
+		return fmt.Sprintln(seen, own.Extra, own.Total, own.Terms[0].Seconds), err
+	})
+	equal(t, runResult(t, node)+warnings(t, node).Error(), "true 6 map[n:1] 5 3\n[]")
+}
+
+type opaqueCount struct{ count *int }
+
+func (c opaqueCount) MarshalJSON() ([]byte, error) { return json.Marshal(c.count) }
+
+func TestAChangeToASharedArgumentWarns(t *testing.T) {
+	node := startRun(t, callboardtest.Options{}, func(wf *workflow, _ string) (string, error) {
+		return changeInStep(wf, opaqueCount{new(1)}, func(c opaqueCount) string { *c.count++; return "" })
+	})
+	runResult(t, node)
+	failsWith(t, warnings(t, node), "ARGUMENTS_CHANGED")
+}
+
+type httpError struct{ status int }
+
+var errGone = errors.New("gone")
+
+func (e httpError) Error() string        { return fmt.Sprint(e.status) }
+func (e httpError) Status() int          { return e.status }
+func (e httpError) Is(target error) bool { return target == errGone || target == httpError{} }
+
+type errorList []error
+
+func (l errorList) Error() string { return fmt.Sprint([]error(l)) }
+
+type lazyError struct{ text func() string }
+
+func (e lazyError) Error() string { return e.text() }
+
+func extract[T error](err error) T {
+	own, _ := errors.AsType[T](err)
+	return own
+}
+
+func TestAStoredErrorAnswersLikeTheOriginalOrWarns(t *testing.T) {
+	missing := &fs.PathError{Op: "open", Err: syscall.ENOENT}
+	late := &url.Error{Op: "Get", Err: &net.OpError{Op: "dial", Addr: &net.TCPAddr{Port: 1}, Err: os.ErrDeadlineExceeded}}
+	cases := map[string]struct {
+		err   error
+		check func(error) any
+		warns bool
+	}{
+		"sentinel":  {err: missing, check: func(e error) any { return errors.Is(e, fs.ErrNotExist) && !errors.Is(e, errGone) }},
+		"errno":     {err: missing, check: func(e error) any { return os.IsNotExist(extract[*fs.PathError](e)) }},
+		"timeout":   {err: late, check: func(e error) any { return extract[net.Error](e).Timeout() && extract[*url.Error](e).Timeout() }},
+		"address":   {err: late, check: func(e error) any { return extract[*net.OpError](e) }},
+		"notNet":    {err: errGone, check: func(e error) any { return extract[net.Error](e) }},
+		"grpc":      {err: status.Error(codes.NotFound, "x"), check: func(e error) any { return status.Code(e) }},
+		"list":      {err: errorList{errGone, httpError{410}}, check: func(e error) any { return extract[httpError](extract[errorList](e)[1]) }},
+		"json":      {err: json.Unmarshal([]byte(`""`), new(int)), check: func(e error) any { return extract[*json.UnmarshalTypeError](e) }},
+		"sameType":  {err: httpError{410}, check: func(e error) any { return errors.Is(e, httpError{}) && !errors.Is(e, callboard.ErrSuspended) }},
+		"ownIs":     {httpError{410}, func(e error) any { return errors.Is(e, errGone) }, true},
+		"interface": {httpError{410}, func(e error) any { return errors.As(e, new(interface{ Status() int })) }, true},
+		"function":  {lazyError{errGone.Error}, func(e error) any { return errors.As(e, new(lazyError)) }, true},
+	}
+	node := callboardtest.StartWith(t, alwaysReplay, onboard.Define(func(wf *workflow, name string) (string, error) {
+		_, err := callboard.StepWith(wf, "fail", singleAttempt, func(*stepContext) (string, error) { return "", cases[name].err })
+		if errors.Is(err, callboard.ErrSuspended) {
+			return "", err
+		}
+		return fmt.Sprint(cases[name].check(err)), nil
+	}))
+	for name, c := range cases {
+		t.Run(name, func(t *testing.T) {
+			answer, err := onboard.Run(t.Context(), node.Client, name, name)
+			ok(t, err)
+			run, err := onboard.Status.Call(t.Context(), node.Client, name, none{})
+			ok(t, err)
+			if c.warns {
+				failsWith(t, fmt.Errorf("%v", run.Warnings), "ERROR_NOT_RESTORED")
+			} else {
+				equal(t, fmt.Sprint(answer, run.Warnings), fmt.Sprint(c.check(c.err), "[]"))
+			}
+		})
+	}
+}
+
+type ownDecoder struct{ At time.Time }
+
+func (d *ownDecoder) UnmarshalJSON(data []byte) error {
+	return json.Unmarshal(data, (*struct{ At time.Time })(d))
+}
+
+func TestAResultKeepsItsLocation(t *testing.T) {
+	berlin, err := time.LoadLocation("Europe/Berlin")
+	ok(t, err)
+	winter := time.Date(2027, 3, 1, 9, 0, 0, 0, berlin)
+	node := startRun(t, alwaysReplay, func(wf *workflow, _ string) (string, error) {
+		times, timesErr := echo(wf, "times", [2]time.Time{winter.UTC(), winter})
+		own, ownErr := echo(wf, "own", ownDecoder{winter})
+		return fmt.Sprint(times[1].AddDate(0, 1, 0), own.At.Equal(winter)), errors.Join(timesErr, ownErr)
+	})
+	equal(t, runResult(t, node), "2027-04-01 09:00:00 +0200 CEST true")
+}
+
+func TestAStepHasTheDeadlineOfItsTimeout(t *testing.T) {
+	hasDeadline := make(chan bool, 1)
+	node := startRun(t, callboardtest.Options{}, func(wf *workflow, _ string) (string, error) {
+		options := singleAttempt
+		options.Timeout = 50 * time.Millisecond
+		_, err := callboard.StepWith(wf, "slow", options, func(ctx *stepContext) (string, error) {
+			<-ctx.Done()
+			_, found := ctx.Deadline()
+			hasDeadline <- found && ctx.Err() == context.DeadlineExceeded
+			return "", ctx.Err()
+		})
+		return callboard.Reason(err), nil
+	})
+	equal(t, runResult(t, node), "STEP_TIMED_OUT")
+	equal(t, <-hasDeadline, true)
+}
+
+func TestAContextPassesItsValuesWithoutAWarning(t *testing.T) {
+	type tenant struct{}
+	seen := make(chan string, 1)
+	node := startRun(t, callboardtest.Options{}, func(wf *workflow, _ string) (string, error) {
+		ctx, cancel := context.WithCancel(context.WithValue(context.Background(), tenant{}, "acme"))
+		defer cancel()
+		wf = wf.WithContext(ctx)
+		_, err := bid.Wait(wf)
+		undoable := callboard.StepOptions[string]{Undo: func(ctx *stepContext, result *string) error {
+			seen <- fmt.Sprint(*result, " ", ctx.Value(tenant{}))
+			return nil
+		}}
+		return callboard.StepWith(wf.Shielded(), "cleanup", undoable, func(ctx *stepContext) (string, error) {
+			return fmt.Sprint(errors.Is(err, context.Canceled), " ", ctx.Value(tenant{})), nil
+		})
+	})
+	node.Settle()
+	_, err := callboard.NewAction[none, none]("Onboard", "cancel").Call(t.Context(), node.Client, "k", none{})
+	ok(t, err)
+	equal(t, <-seen+warnings(t, node).Error(), "true acme acme[]")
+}
+
+func TestValuesThatCannotBeStoredAreExplained(t *testing.T) {
+	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
+	ok(t, err)
+	defer log.Close()
+	definition := onboard.Define(func(wf *workflow, _ string) (string, error) {
+		_, _ = callboard.Step(wf, "beat", func(ctx *stepContext) (none, error) {
+			_ = ctx.Heartbeat(struct{ Err error }{errGone})
+			return none{}, nil
+		})
+		_, err := echo(wf, "hidden", httpError{1})
+		return "", err
+	})
+	node := callboardtest.Start(t, definition)
+	node.Config.Logger = slog.New(slog.NewTextHandler(log, nil))
+	node.Deploy(definition)
+	_, err = onboard.Run(t.Context(), node.Client, "k", "")
+	failsWith(t, err, "argument.status: a replay cannot compare an unexported field")
+	text, err := os.ReadFile(log.Name())
+	ok(t, err)
+	failsWith(t, errors.New(string(text)), "checkpoint.Err: JSON cannot hold a value of type error")
+}
