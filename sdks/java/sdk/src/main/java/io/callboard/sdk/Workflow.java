@@ -6,14 +6,14 @@ import io.callboard.host.v1.SleepOperation;
 import io.callboard.host.v1.WorkflowEmpty;
 import io.callboard.host.v1.WorkflowRequest;
 import io.callboard.host.v1.WorkflowResponse;
+import io.callboard.sdk.internal.StepArgument;
 import io.callboard.sdk.internal.StepValues;
 import io.callboard.sdk.internal.Wire;
 import io.callboard.sdk.internal.WorkflowExecution;
-import io.callboard.sdk.internal.json.CanonicalJson;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.ArrayList;
-import java.util.HashMap;
+import java.util.Iterator;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
@@ -97,10 +97,9 @@ public final class Workflow<I> {
 
   /** Runs a step with settings and an argument. */
   public <A, T> T step(String name, StepOptions<T> options, A argument, ArgumentBody<A, T> body) {
-    WorkflowRequest.Builder request = operation(name).setStep(options.settings.toBuilder().setArguments(CanonicalJson.digest(argument)));
-    // The body runs later, and not in a replay, so it must not share a mutable value with the function.
-    A copy = StepValues.copy(argument);
-    return runStep(request, options, step -> body.run(step, StepValues.copy(copy)));
+    StepArgument<A> stored = new StepArgument<>(argument);
+    WorkflowRequest.Builder request = operation(name).setStep(options.settings.toBuilder().setArguments(stored.digest()));
+    return runStep(request, options, stored.bind(execution, prefix + name, body));
   }
 
   private <T> T runStep(WorkflowRequest.Builder request, StepOptions<T> options, Body<StepContext, T> body) {
@@ -179,7 +178,7 @@ public final class Workflow<I> {
   /**
    * Starts a branch, and returns when it first waits. Only one branch runs at a time, in the same order in every replay.
    * Their steps run in parallel. Cancelling the future stops the branch and the branches that it has started: their
-   * operations fail with OPERATION_STOPPED, unless they are shielded.
+   * operations fail with OPERATION_STOPPED, unless they are shielded. Cancelling a dependent stage does not stop it.
    */
   public <T> CompletableFuture<T> async(Callable<T> branch) {
     execution.checkOutsideStep("async");
@@ -207,7 +206,7 @@ public final class Workflow<I> {
     if (branches.isEmpty()) {
       throw new IllegalArgumentException("the race \"" + prefix + name + "\" needs at least one branch");
     }
-    Map<String, CompletableFuture<T>> outcomes = new HashMap<>();
+    Map<String, CompletableFuture<T>> outcomes = new TreeMap<>();
     List<CompletableFuture<String>> reports = new ArrayList<>();
     // The order of Map.of differs between processes.
     new TreeMap<>(branches).forEach((key, body) -> {
@@ -222,6 +221,13 @@ public final class Workflow<I> {
     if (!outcomes.containsKey(winner)) {
       throw new IllegalStateException("the race \"" + prefix + name + "\" lacks its stored winner, the branch \"" + winner + "\"");
     }
+    Iterator<CompletableFuture<String>> inKeyOrder = reports.iterator();
+    outcomes.forEach((key, outcome) -> {
+      CompletableFuture<String> report = inKeyOrder.next();
+      if (!key.equals(winner)) {
+        execution.branches().onLostRace(report, prefix + name + "/" + key, outcome);
+      }
+    });
     return new Winner<>(winner, execution.branches().join(outcomes.get(winner)));
   }
 

@@ -1,6 +1,7 @@
 package io.callboard.sdk;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import io.callboard.sdk.support.RealNode;
@@ -8,6 +9,7 @@ import io.callboard.sdk.testkit.TestNode;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
@@ -80,6 +82,44 @@ class WorkflowRacesTest {
     assertWarns("CompletableFuture.join at WorkflowRacesTest.java", run("anyOf", "a"));
     var polled = run("polled", "a");
     assertEquals("a[]", polled.result() + polled.status().warnings());
+  }
+
+  @Test
+  void aLoserWarnsOnlyIfItUsesTheOuterHandle() {
+    serve((wf, use) -> {
+      wf.<String>race("race", Map.of("nap", own -> nap(own).join(), "loser", own -> {
+        try {
+          return (use.equals("pending") ? wf : own).signal(BID);
+        } catch (CallException stopped) {
+          return use.equals("bug") ? use.substring(9) : (use.equals("later") ? wf : wf.shielded()).now("late").toString();
+        }
+      }));
+      return nap(wf).join();
+    });
+    assertWarns("OUTER_HANDLE, message=the operation \"bid\"", run("pending"));
+    assertWarns("OUTER_HANDLE, message=the operation \"late\"", run("later"));
+    assertWarns("UNREAD_EXCEPTION", run("bug"));
+    assertEquals(List.of(), run("shielded").status().warnings());
+  }
+
+  @Test
+  void onlyAnUnreadExceptionOfABranchWarns() {
+    serve((wf, use) -> {
+      nap(wf).cancel(true);
+      var broken = wf.async(() -> Integer.parseInt(use.equals("callback") ? "1" : "secret"));
+      switch (use) {
+        case "suspended" -> wf.signal(BID);
+        case "callback" -> broken.thenRun(() -> Integer.parseInt("secret"));
+        case "handled" -> broken.exceptionally(error -> 0);
+        case "combined" -> assertThrows(RuntimeException.class, wf.async(() -> 1).thenCombine(broken, Integer::sum)::join);
+        default -> wf.first(List.of(broken));
+      }
+      return use;
+    });
+    for (String use : List.of("suspended", "callback", "completed")) {
+      assertWarns("thrown java.lang.NumberFormatException at WorkflowRacesTest.java:", run(use));
+    }
+    List.of("handled", "combined").forEach(use -> assertEquals(List.of(), run(use).status().warnings()));
   }
 
   @Test

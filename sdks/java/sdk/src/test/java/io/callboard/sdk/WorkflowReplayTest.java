@@ -8,9 +8,15 @@ import com.fasterxml.jackson.core.type.TypeReference;
 import com.google.type.Money;
 import io.callboard.sdk.support.RealNode;
 import io.callboard.sdk.testkit.TestNode;
+import io.grpc.Status;
 import java.io.IOException;
+import java.io.UncheckedIOException;
+import java.nio.file.NoSuchFileException;
+import java.sql.SQLException;
+import java.sql.SQLTimeoutException;
 import java.time.Duration;
 import java.time.LocalDate;
+import java.time.format.DateTimeParseException;
 import java.util.ArrayList;
 import java.util.LinkedHashSet;
 import java.util.List;
@@ -51,6 +57,27 @@ class WorkflowReplayTest {
       super(ErrorCode.UNAVAILABLE, "UNREACHABLE", "unreachable", RetryAdvice.NEVER);
     }
   }
+
+  static final class Numbered extends Exception {
+    private static final long serialVersionUID = 1L;
+    private final int number;
+
+    Numbered(int number, Throwable cause) {
+      super("failed", cause);
+      this.number = number;
+    }
+
+    @Override
+    public String getMessage() {
+      return super.getMessage() + " with " + number;
+    }
+  }
+
+  static final class Draft {
+    public String state = "draft";
+  }
+
+  record Folder(Map<String, List<Draft>> drafts, int[] counts) {}
 
   private static final Duration DAY = Duration.ofDays(1);
   private static final LocalDate DUE = LocalDate.of(2030, 1, 2);
@@ -238,6 +265,48 @@ class WorkflowReplayTest {
       }
     });
     assertEquals("java.io.IOException: offline 2030-01-02 child", run.result());
+  }
+
+  @Test
+  void exceptionsKeepTheirCausesAndDetails() {
+    List<Exception> originals = List.of(
+        new Numbered(4, new UncheckedIOException(new NoSuchFileException("a", "b", "gone"))),
+        new IllegalStateException("outer", new Declined(DUE)),
+        new SQLTimeoutException("late", "57014", 7, new DateTimeParseException("bad", "text", 2)),
+        Status.NOT_FOUND.withDescription("absent").asRuntimeException());
+    var run = start(true, (wf, input) -> originals.stream().map(original -> {
+      try {
+        return wf.step(original.getClass().getSimpleName(), StepOptions.of(String.class).withRetry(RetryPolicy.DEFAULT.withAttempts(1)), step -> {
+          throw original instanceof Numbered ? (ActorError) new ActorError(ErrorCode.ABORTED, "FINAL", "final").initCause(original) : original;
+        });
+      } catch (ActorError e) {
+        return details(e.getCause());
+      }
+    }).toList().toString());
+    assertEquals(originals.stream().map(WorkflowReplayTest::details).toList().toString(), run.result());
+  }
+
+  private static String details(Throwable thrown) {
+    if (thrown == null) {
+      return "";
+    }
+    Object own = thrown instanceof SQLException sql ? sql.getSQLState() + sql.getErrorCode()
+        : thrown instanceof DateTimeParseException parse ? parse.getParsedString() + parse.getErrorIndex()
+        : thrown instanceof Declined declined ? declined.reason() + declined.until : Status.fromThrowable(thrown).getCode();
+    return thrown + " " + own + " " + details(thrown.getCause());
+  }
+
+  @Test
+  void aStepChangesACopyOfItsArgumentOrWarns() {
+    var run = start(false, (wf, input) -> {
+      Draft draft = new Draft();
+      Folder folder = new Folder(Map.of("new", List.of(draft)), new int[1]);
+      String saved = wf.step("copied", String.class, folder, (step, it) -> it.drafts().get("new").get(0).state += ++it.counts()[0]);
+      wf.step("shared", Integer.class, new AtomicInteger(), (step, count) -> count.incrementAndGet());
+      return saved + " " + draft.state + folder.counts()[0];
+    });
+    assertEquals("draft1 draft0", run.result());
+    assertContains("ARGUMENTS_CHANGED, message=a part of the argument of the step \"shared\"", run.status().warnings());
   }
 
   @Test

@@ -22,11 +22,21 @@ final class BranchFuture<T> extends CompletableFuture<T> {
   BranchFuture(WorkflowBranches branches, Branch source) {
     this.branches = branches;
     this.source = source;
+    branches.unread.add(this);
   }
 
   @Override
   public <U> CompletableFuture<U> newIncompleteFuture() {
+    // The new stage handles or inherits the exception.
+    branches.unread.remove(this);
     return new BranchFuture<>(branches, source);
+  }
+
+  /** The JDK calls this method when another stage starts to depend on this one. */
+  @Override
+  public CompletableFuture<T> toCompletableFuture() {
+    branches.unread.remove(this);
+    return this;
   }
 
   @Override
@@ -44,6 +54,7 @@ final class BranchFuture<T> extends CompletableFuture<T> {
   @Override
   public T get(long timeout, TimeUnit unit) throws InterruptedException, ExecutionException, TimeoutException {
     branches.onRead(this);
+    branches.unread.onRead(this);
     try {
       return super.get(timeout, unit);
     } catch (TimeoutException e) {

@@ -23,6 +23,8 @@ final class BranchScheduler {
     BranchFuture<?> future;
     /** True if another branch has ended first, and the function has not read this one since. */
     boolean lost;
+    /** The scope of the branch if it has lost {@code wf.race}, or null. */
+    String lostScope;
     boolean ended;
     boolean cancelled;
     /** The number of operations that it has tried after its cancellation. */

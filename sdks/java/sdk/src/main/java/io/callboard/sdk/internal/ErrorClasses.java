@@ -8,95 +8,174 @@ import io.callboard.sdk.Codecs;
 import io.callboard.sdk.ErrorCode;
 import io.callboard.sdk.RetryAdvice;
 import io.callboard.sdk.internal.json.ExactJson;
+import io.grpc.Status;
 import java.io.IOException;
-import java.lang.reflect.Constructor;
 import java.lang.reflect.Field;
+import java.lang.reflect.Method;
 import java.lang.reflect.Modifier;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
-import java.util.Arrays;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
+import java.util.concurrent.Callable;
 import java.util.stream.Stream;
 
-/** Stores the class and the fields of an application's exception, and creates an equal exception in a replay. */
+/** Stores the class, the fields and the causes of an application's exception, and creates an equal exception in a replay. */
 final class ErrorClasses {
   private static final System.Logger LOG = new EscapingLogger("io.callboard.host");
   private static final int BYTES_MAX = 16 * 1024;
   private static final int MESSAGE_LENGTH_MAX = 1_024;
+  private static final int CHAIN_LENGTH_MAX = 8;
+
+  /** The content of a CallException that is a cause. The operation's error has that of the outermost exception. */
+  record Call(ErrorCode code, String reason, RetryAdvice retry, Map<String, String> metadata) {}
 
   private ErrorClasses() {}
 
-  /** Returns an empty string for the SDK's own classes. Omits the fields that JSON cannot hold, or that are too large. */
+  /** Returns an exception and its first causes. */
+  static List<Throwable> chain(Throwable thrown) {
+    return Stream.iterate(thrown, Objects::nonNull, Throwable::getCause).limit(CHAIN_LENGTH_MAX).toList();
+  }
+
+  /** Omits the fields that JSON cannot hold, and the fields and causes that are too large. */
   static String describe(Throwable thrown) {
-    if (thrown.getClass() == ActorError.class || thrown.getClass() == CallException.class) {
+    if (isSdkClass(thrown.getClass()) && thrown.getCause() == null) {
       return "";
     }
-    String message = thrown.getMessage();
-    ObjectNode description = ExactJson.MAPPER.createObjectNode().put("javaClass", thrown.getClass().getName());
-    description.put("message", message == null ? null : message.substring(0, Math.min(message.length(), MESSAGE_LENGTH_MAX)));
-    ObjectNode values = description.putObject("fields");
-    for (Field field : fields(thrown.getClass())) {
-      try {
-        values.set(field.getName(), JsonMessages.TREE.decode(Codecs.json(field.getGenericType()).encode(field.get(thrown))));
-      } catch (IllegalAccessException | RuntimeException | StackOverflowError e) {
-        LOG.log(System.Logger.Level.DEBUG, "cannot store {0}: {1}", field, e);
+    ObjectNode root = ExactJson.MAPPER.createObjectNode();
+    ObjectNode parent = root;
+    for (Throwable one : chain(thrown)) {
+      add(root, parent, "cause", () -> outline(one, one != thrown));
+      if (!(parent.get("cause") instanceof ObjectNode description)) {
+        break;
       }
-      if (description.toString().getBytes(StandardCharsets.UTF_8).length > BYTES_MAX) {
-        values.remove(field.getName());
-      }
+      fields(one.getClass()).forEach(field -> add(root, (ObjectNode) description.get("fields"), field.getName(), () -> read(field, one)));
+      parent = description;
     }
-    return description.toString();
+    return root.path("cause").toString();
+  }
+
+  private static void add(JsonNode root, ObjectNode parent, String name, Callable<JsonNode> value) {
+    try {
+      parent.set(name, value.call());
+    } catch (Exception | StackOverflowError e) {
+      LOG.log(System.Logger.Level.DEBUG, "cannot store the field {0} of an exception: {1}", name, e);
+    }
+    if (root.toString().getBytes(StandardCharsets.UTF_8).length > BYTES_MAX) {
+      parent.remove(name);
+    }
+  }
+
+  private static JsonNode outline(Throwable thrown, boolean isCause) throws ReflectiveOperationException {
+    ObjectNode description = ExactJson.MAPPER.createObjectNode().put("javaClass", thrown.getClass().getName()).put("message", clip(thrown.getMessage()));
+    description.putObject("fields");
+    for (Method getter : ErrorConstructors.getters(thrown.getClass())) {
+      Object value = getter.invoke(thrown);
+      description.putPOJO(getter.getName(), value instanceof String text ? clip(text) : value);
+    }
+    if (isCause && thrown instanceof CallException error) {
+      description.putPOJO("call", new Call(error.code(), error.reason(), error.retry(), error.metadata()));
+    }
+    return description;
+  }
+
+  private static JsonNode read(Field field, Throwable thrown) throws IllegalAccessException {
+    if (field.get(thrown) instanceof Status status) {
+      return ExactJson.MAPPER.createObjectNode().put("code", status.getCode().value()).put("description", clip(status.getDescription()));
+    }
+    return JsonMessages.TREE.decode(Codecs.json(field.getGenericType()).encode(field.get(thrown)));
   }
 
   /** Returns the own exception if every handler of {@code plain} also catches it. Otherwise, it becomes the cause of {@code plain}. */
   static CallException restore(CallException plain, String text, ClassLoader loader) {
     try {
       JsonNode description = ExactJson.MAPPER.readTree(text);
-      if (!description.has("javaClass")) {
-        return plain;
+      Throwable own = restoreChain(description, plain, loader);
+      if (plain.getClass().isInstance(own) && own.getClass().getName().equals(description.path("javaClass").asText()) && !isSdkClass(own.getClass())) {
+        return (CallException) own;
       }
-      Class<? extends Throwable> type = Class.forName(description.get("javaClass").asText(), false, loader).asSubclass(Throwable.class);
-      Throwable own = create(type, plain, description.path("message").textValue());
-      for (Field field : fields(type)) {
-        JsonNode value = description.path("fields").get(field.getName());
-        if (value != null) {
-          field.set(own, Codecs.json(field.getGenericType()).decode(JsonMessages.TREE.write(value)));
-        }
-      }
-      return plain.getClass().isInstance(own) ? (CallException) own : (CallException) plain.initCause(own);
-    } catch (IOException | ReflectiveOperationException | RuntimeException | LinkageError e) {
-      LOG.log(System.Logger.Level.DEBUG, "cannot restore the class of the error {0}: {1}", plain, e);
+      return own == null ? plain : (CallException) plain.initCause(own);
+    } catch (IOException fromAnotherLanguage) {
       return plain;
     }
   }
 
-  /** Runs only the constructor of a base class, as deserialization does, because the arguments of the others are unknown. */
-  private static Throwable create(Class<?> type, CallException plain, String message) throws ReflectiveOperationException {
-    Constructor<?> base = Throwable.class.getConstructor(String.class);
-    Object[] arguments = {message};
-    if (CallException.class.isAssignableFrom(type)) {
-      base = CallException.class.getConstructor(ErrorCode.class, String.class, String.class, RetryAdvice.class, Duration.class, Map.class, List.class);
-      arguments = new Object[] {plain.code(), plain.reason(), plain.getMessage(), plain.retry(), plain.retryAfter(), plain.metadata(), plain.details()};
-    } else if (isBase(type)) {
-      // The fields of the JDK's classes are not accessible, so only their own constructor leaves them valid.
-      return (Throwable) type.getConstructor(String.class).newInstance(arguments);
+  /** Skips the exceptions that cannot be created, and one that equals {@code plain}, which is null for a cause. */
+  private static Throwable restoreChain(JsonNode description, CallException plain, ClassLoader loader) {
+    if (!description.has("javaClass")) {
+      return null;
     }
-    Class<?> factory = Class.forName("sun.reflect.ReflectionFactory");
-    Object constructor =
-        factory.getMethod("newConstructorForSerialization", Class.class, Constructor.class)
-            .invoke(factory.getMethod("getReflectionFactory").invoke(null), type, base);
-    return (Throwable) ((Constructor<?>) constructor).newInstance(arguments);
+    Throwable cause = restoreChain(description.path("cause"), null, loader);
+    try {
+      Class<? extends Throwable> type = Class.forName(description.get("javaClass").asText(), false, loader).asSubclass(Throwable.class);
+      if (plain != null && isSdkClass(type)) {
+        return cause;
+      }
+      String message = plain != null && CallException.class.isAssignableFrom(type) ? plain.getMessage() : description.path("message").textValue();
+      Throwable own = create(type, message, description, plain, cause);
+      String original = withoutAdditions(message, own.getMessage());
+      return Objects.equals(original, message) ? own : create(type, original, description, plain, cause);
+    } catch (ReflectiveOperationException | RuntimeException | LinkageError e) {
+      LOG.log(System.Logger.Level.WARNING, "cannot restore the exception {0}: {1}", description.get("javaClass"), e);
+      return cause;
+    }
   }
 
-  private static boolean isBase(Class<?> type) {
-    return type == ActorError.class || type == CallException.class || type.getName().startsWith("java.");
+  /** Removes the text that an overriding getMessage adds, which {@code shown} has twice. */
+  private static String withoutAdditions(String stored, String shown) {
+    int start = stored == null || shown == null ? -1 : shown.indexOf(stored);
+    if (start < 0) {
+      return stored;
+    }
+    String suffix = shown.substring(start + stored.length());
+    int end = stored.length() - suffix.length();
+    return start <= end && stored.startsWith(shown.substring(0, start)) && stored.endsWith(suffix) ? stored.substring(start, end) : stored;
+  }
+
+  private static Throwable create(Class<? extends Throwable> type, String message, JsonNode description, CallException plain, Throwable cause)
+      throws ReflectiveOperationException {
+    Throwable own = CallException.class.isAssignableFrom(type)
+        ? ErrorConstructors.create(type, message, plain != null ? plain : callOf(description))
+        : ErrorConstructors.create(type, message, description);
+    for (Field field : fields(type)) {
+      JsonNode value = description.path("fields").get(field.getName());
+      try {
+        if (value != null) {
+          field.set(own, decode(field, value, cause));
+        }
+      } catch (RuntimeException e) {
+        LOG.log(System.Logger.Level.WARNING, "cannot restore {0}: {1}", field, e);
+      }
+    }
+    return cause == null || own.getCause() != null ? own : own.initCause(cause);
+  }
+
+  private static CallException callOf(JsonNode description) {
+    Call call = ExactJson.MAPPER.convertValue(description.get("call"), Call.class);
+    return new CallException(call.code(), call.reason(), "", call.retry(), Duration.ZERO, call.metadata(), List.of());
+  }
+
+  private static Object decode(Field field, JsonNode value, Throwable cause) {
+    if (field.getType() == Status.class && value.has("code")) {
+      return Status.fromCodeValue(value.get("code").asInt()).withDescription(value.path("description").textValue()).withCause(cause);
+    }
+    return Codecs.json(field.getGenericType()).decode(JsonMessages.TREE.write(value));
+  }
+
+  private static String clip(String text) {
+    return text == null ? null : text.substring(0, Math.min(text.length(), MESSAGE_LENGTH_MAX));
+  }
+
+  private static boolean isSdkClass(Class<?> type) {
+    return type == ActorError.class || type == CallException.class;
   }
 
   private static List<Field> fields(Class<?> type) {
-    return Stream.<Class<?>>iterate(type, one -> !isBase(one), Class::getSuperclass)
-        .flatMap(one -> Arrays.stream(one.getDeclaredFields()))
-        .filter(field -> !field.isSynthetic() && (field.getModifiers() & (Modifier.STATIC | Modifier.TRANSIENT)) == 0 && field.trySetAccessible())
+    return Instances.hierarchy(type)
+        .takeWhile(one -> !isSdkClass(one) && !one.getName().startsWith("java."))
+        .flatMap(Instances::fields)
+        .filter(field -> !field.isSynthetic() && !Modifier.isTransient(field.getModifiers()) && field.trySetAccessible())
         .toList();
   }
 }

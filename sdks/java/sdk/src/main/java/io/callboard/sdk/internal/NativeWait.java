@@ -16,7 +16,17 @@ record NativeWait(String method, String place, boolean timed) {
   static NativeWait of(Thread thread) {
     boolean timed = thread.getState() == Thread.State.TIMED_WAITING;
     String method = thread.getState() == Thread.State.BLOCKED ? "synchronized" : "a long computation";
-    for (StackTraceElement frame : thread.getStackTrace()) {
+    return of(thread.getStackTrace(), method, timed);
+  }
+
+  /** Returns the application's file and line in the stack trace of an exception, or null. */
+  static String placeOf(Throwable thrown) {
+    return of(thrown.getStackTrace(), "", false).place();
+  }
+
+  private static NativeWait of(StackTraceElement[] frames, String fallback, boolean timed) {
+    String method = fallback;
+    for (StackTraceElement frame : frames) {
       String type = frame.getClassName();
       if (LIBRARIES.stream().noneMatch(type::startsWith) && !type.split("\\$")[0].equals(Workflow.class.getName())) {
         return new NativeWait(method, frame.getFileName() + ":" + frame.getLineNumber(), timed);

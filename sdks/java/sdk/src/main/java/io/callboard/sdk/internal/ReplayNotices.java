@@ -35,6 +35,23 @@ final class ReplayNotices {
     send("OVERLAPPING_WAITS", finding + "; cancel the losers, wait for them again, or use wf.race", false);
   }
 
+  void outerHandle(String operation, String scope) {
+    String finding = "the operation \"" + operation + "\" continues although its branch \"" + scope + "\" has lost a race";
+    send("OUTER_HANDLE", finding + "; use the handle that the branch receives", false);
+  }
+
+  void argumentChanged(String step) {
+    String finding = "a part of the argument of the step \"" + step + "\" cannot be copied, and has changed during the step";
+    send("ARGUMENTS_CHANGED", finding + ", which a replay does not run; return the new value from the step", false);
+  }
+
+  /** Omits the exception's message, because callers can read warnings. */
+  void unreadException(Throwable thrown) {
+    String place = NativeWait.placeOf(thrown);
+    String finding = "a branch has thrown " + thrown.getClass().getName() + (place == null ? "" : " at " + place) + ", which the function has not read";
+    send("UNREAD_EXCEPTION", finding + "; see the host's log, and join the branch or handle the exception inside it", false);
+  }
+
   void addTimeout(Future<?> future, NativeWait call) {
     timeouts.keySet().removeIf(Future::isDone);
     timeouts.put(future, call);

@@ -5,13 +5,6 @@ import io.callboard.sdk.Codec;
 import io.callboard.sdk.internal.json.ExactJson;
 import io.callboard.sdk.internal.json.JsonCodec;
 import io.callboard.type.v1.Payload;
-import java.io.IOException;
-import java.util.ArrayList;
-import java.util.HashMap;
-import java.util.HashSet;
-import java.util.Map;
-import java.util.Objects;
-import java.util.Set;
 
 /** Encodes the results and checkpoints of steps, and custom statuses. Unlike an action's reply, a message may be null. */
 public final class StepValues {
@@ -54,25 +47,6 @@ public final class StepValues {
   /** Returns a codec that also accepts null in place of a protobuf message. */
   public static <T> Codec<T> nullable(Codec<T> codec) {
     return codec instanceof ProtobufCodec<?> messages ? new Nullable<>(messages, codec) : codec;
-  }
-
-  /** Copies the usual mutable collections, and other values that JSON keeps equal. Returns any other value itself. */
-  @SuppressWarnings("unchecked") // The copy has the class of the original.
-  public static <A> A copy(A value) {
-    if (value == null || value instanceof Message || value instanceof String) {
-      return value;
-    }
-    try {
-      Object copy = ExactJson.MAPPER.readValue(ANY.write(value).getData().newInput(), value.getClass());
-      if (Objects.deepEquals(value, copy) && copy.getClass() == value.getClass() && !(value instanceof Map<?, ?> || value instanceof Set<?>)) {
-        return (A) copy;
-      }
-    } catch (IOException | IllegalArgumentException notReadable) {
-      // A collection can still be copied without its elements.
-    }
-    return (A) (value instanceof ArrayList<?> list ? list.clone()
-        : value instanceof HashMap<?, ?> map ? map.clone()
-        : value instanceof HashSet<?> set ? set.clone() : value);
   }
 
   /** Encodes a checkpoint or a custom status, and checks its size. */

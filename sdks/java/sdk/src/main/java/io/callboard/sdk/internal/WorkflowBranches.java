@@ -14,6 +14,7 @@ import java.util.stream.Stream;
 
 /** Starts, joins and cancels the branches of an execution. Thread-safe. */
 public final class WorkflowBranches {
+  final UnreadExceptions unread = new UnreadExceptions();
   private final WorkflowRequests requests;
   private final BranchScheduler scheduler;
   private final ClassLoader loader;
@@ -47,6 +48,10 @@ public final class WorkflowBranches {
           // A dependent stage runs before the future's earlier listeners, and may wait for an operation.
           scheduler.locked(() -> {
             branch.ended = true;
+            // This finds allOf and anyOf, which call no method of the future.
+            if (branch.hasDependents() && !branch.lost) {
+              unread.remove(outcome);
+            }
             scheduler.fire(completion);
           });
         }
@@ -96,8 +101,20 @@ public final class WorkflowBranches {
     List<CompletableFuture<?>> rivals = List.of(one, other.toCompletableFuture());
     // A read of the stage must not count as a read of the loser.
     ((BranchFuture<T>) stage).source = null;
-    stage.whenComplete((value, error) -> scheduler.locked(() -> sourcesOf(rivals).forEach(branch -> branch.lost = !branch.ended && !branch.cancelled)));
+    listen(stage, () -> {
+      sourcesOf(rivals).forEach(branch -> branch.lost = !branch.ended && !branch.cancelled);
+      rivals.stream().filter(rival -> rival instanceof BranchFuture && !rival.isDone()).forEach(unread::add);
+    });
     return stage;
+  }
+
+  /** Records that a branch has lost {@code wf.race}, so that nothing reads its outcome. */
+  public void onLostRace(CompletableFuture<?> branch, String scope, CompletableFuture<?> outcome) {
+    unread.add(outcome);
+    scheduler.locked(() -> {
+      ((BranchFuture<?>) branch).source.lostScope = scope;
+      requests.pending().forEach(requests::checkHandle);
+    });
   }
 
   /** Warns about a future that a timer or another thread may complete. */
@@ -120,6 +137,7 @@ public final class WorkflowBranches {
         scheduler.await(scheduler.caller(), List.of(completionOf(future)));
       }
       onRead(future);
+      unread.onRead(future);
     });
   }
 
@@ -153,7 +171,7 @@ public final class WorkflowBranches {
     NativeWait call = NativeWait.of(Thread.currentThread());
     scheduler.locked(() -> requests.notices.addTimeout(future, call));
     CompletableFuture<Boolean> expired = new CompletableFuture<Boolean>().completeOnTimeout(true, timeout, unit);
-    future.whenComplete((value, error) -> expired.cancel(false));
+    listen(future, () -> expired.cancel(false));
     expired.thenRunAsync(() -> {
       scheduler.locked(() -> requests.onForeignTimeout(call));
       expire.run();
@@ -172,13 +190,22 @@ public final class WorkflowBranches {
       }
       own.completion = event;
     }
-    future.whenComplete((value, error) -> scheduler.locked(() -> {
+    listen(future, () -> {
       if (!scheduler.isOnScheduledThread()) {
         requests.notices.nativeConcurrency("a CompletableFuture completes on the thread \"" + Thread.currentThread().getName() + "\"");
       }
       scheduler.fire(event);
       scheduler.dispatch();
-    }));
+    });
     return event;
+  }
+
+  /** Runs an action with the lock when the future completes. It does not count as a read. */
+  private void listen(CompletableFuture<?> future, Runnable action) {
+    boolean isUnread = unread.remove(future);
+    unread.remove(future.whenComplete((value, error) -> scheduler.locked(action)));
+    if (isUnread) {
+      unread.add(future);
+    }
   }
 }

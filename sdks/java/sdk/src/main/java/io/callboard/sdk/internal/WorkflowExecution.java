@@ -25,10 +25,10 @@ import java.util.Collections;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
-import java.util.Optional;
 import java.util.Set;
 import java.util.WeakHashMap;
 import java.util.concurrent.Callable;
+import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.ConcurrentHashMap;
@@ -72,7 +72,8 @@ public final class WorkflowExecution {
     this.self = self;
     this.turn = turn;
     this.loader = loader;
-    this.requests = new WorkflowRequests(turn, request -> owner.send(HostFrame.newBuilder().setWorkflowRequest(request)), this::reportMissed);
+    this.requests =
+        new WorkflowRequests(turn, request -> owner.send(HostFrame.newBuilder().setWorkflowRequest(request)), this::reportMissed, this::reportUnread);
     this.branches = new WorkflowBranches(requests, loader);
   }
 
@@ -144,8 +145,7 @@ public final class WorkflowExecution {
       WorkflowResponse response = requests.exchange(new WorkflowRequests.Operation(request, starter));
       if (response.hasError()) {
         CallException error = ErrorClasses.restore(Wire.exception(response.getError()), response.getErrorClass(), loader);
-        received.put(error, response);
-        Optional.ofNullable(error.getCause()).ifPresent(cause -> received.put(cause, response));
+        ErrorClasses.chain(error).forEach(part -> received.put(part, response));
         throw error;
       }
       if (!response.hasUndo()) {
@@ -213,6 +213,16 @@ public final class WorkflowExecution {
   StepUpdate.Builder newUpdate(String name) {
     var execution = turn.getExecution();
     return StepUpdate.newBuilder().setRun(Wire.actorId(self, "")).setToken(execution.getToken()).setExecution(execution.getNumber()).setName(name);
+  }
+
+  /** Warns about bugs in branches. The errors of operations are in the journal. */
+  private void reportUnread() {
+    for (Throwable thrown : branches.unread.take()) {
+      if (!(thrown instanceof CallException || thrown instanceof CancellationException || received.containsKey(thrown))) {
+        LOG.log(System.Logger.Level.ERROR, "a branch of " + self + " failed unexpectedly", thrown);
+        requests.notices.unreadException(thrown);
+      }
+    }
   }
 
   private void reportMissed(String name) {

@@ -78,6 +78,7 @@ final class WorkflowRequests {
   private final Turn turn;
   private final Consumer<WorkflowRequest> sender;
   private final Consumer<String> onMissed;
+  private final Runnable reportUnread;
   private final Map<Integer, Consumer<WorkflowResponse>> handlers = new HashMap<>();
   private final Set<Operation> awaited = new LinkedHashSet<>();
   /** The steps that have a nonce, and no response yet. */
@@ -90,10 +91,11 @@ final class WorkflowRequests {
   /** The last {@code get} of each thread that has timed out. It has decided nothing if the thread waits until the future is done. */
   private final Map<Participant, Expiry> polled = new HashMap<>();
 
-  WorkflowRequests(Turn turn, Consumer<WorkflowRequest> sender, Consumer<String> onMissed) {
+  WorkflowRequests(Turn turn, Consumer<WorkflowRequest> sender, Consumer<String> onMissed, Runnable reportUnread) {
     this.turn = turn;
     this.sender = sender;
     this.onMissed = onMissed;
+    this.reportUnread = reportUnread;
   }
 
   /** Returns whether all nodes of the cluster accept updates and notices. */
@@ -205,6 +207,22 @@ final class WorkflowRequests {
     if (request.hasSignal() || request.hasFinish() || request.hasRestart()) {
       losers.findUnread(operation.signal()).ifPresent(wait -> notices.unreadSignal(wait.request.getName()));
     }
+    if (request.hasFinish() || request.hasRestart()) {
+      reportUnread.run();
+    }
+    checkHandle(operation);
+  }
+
+  /**
+   * Warns about an operation of a race's loser that the node does not stop, because it is outside the branch's scope. The
+   * host cannot stop it either, because stored runs have its outcome. Needs the lock.
+   */
+  void checkHandle(Operation operation) {
+    String name = operation.request.getName();
+    if (operation.branch != null && !operation.request.hasRaceBranch() && !operation.isCancelled()) {
+      Optional.ofNullable(operation.branch.nearest(branch -> branch.lostScope != null && !name.startsWith(branch.lostScope + "/")))
+          .ifPresent(loser -> notices.outerHandle(name, loser.lostScope));
+    }
   }
 
   /** Sends a request, unless the execution has ended. The handler may be null, and runs on the event loop with the lock. */
@@ -250,6 +268,7 @@ final class WorkflowRequests {
       WorkflowRequest.Builder answer = WorkflowRequest.newBuilder().setIdle(check.getNumber());
       if (!check.getQuick()) {
         mayMiss = hasUpdates();
+        reportUnread.run();
         scheduler.monitor.noticeHeldUp(null);
         notices.pendingTimeout().or(() -> Optional.ofNullable(scheduler.monitor.foreignWait(!awaited.isEmpty()))).ifPresent(answer::setForeignWait);
       }
