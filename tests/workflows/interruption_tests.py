@@ -166,7 +166,6 @@ def test_parallel_waits_receive_a_signal_in_the_order_of_their_requests(app, del
     run.signal("job", 1)
     run.signal("job", 2)
     assert run.result() == [[[1], [None, [2]]]]
-    assert not run.call("status")["warnings"]
 
 
 @pytest.mark.parametrize("native", [False, True])

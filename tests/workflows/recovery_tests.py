@@ -5,6 +5,7 @@ from functools import partial
 import pytest
 
 from processes import TIMEOUT, eventually, kill_tree
+from processes import run as run_command
 from programs import (
     DAY,
     HOUR,
@@ -14,7 +15,6 @@ from programs import (
     child,
     fail,
     limit,
-    note,
     op,
     parallel,
     race,
@@ -325,25 +325,36 @@ def test_a_retried_run_returns_its_permits_and_updates_its_status(app, key):
     assert run.logs("b").call("customStatus") == "busy"
 
 
-@pytest.mark.parametrize("repair", ["retry", "fork"])
-def test_a_permit_that_is_acquired_again_keeps_its_place(app, key, repair):
-    permit = note("first", limit("slot", key, concurrency=1))
-    branches = parallel([permit], [note("second", signal("go"))])
-    run = app.start(branches, step("use", observe=True), FAILS_IN_V1)
-    run.logs("first", "note").signal("go")
+def test_a_retry_clears_the_status_of_the_failure(app):
+    run = app.start(version(v1=[status("failed"), fail("NO")], v2=[]))
     run.reaches("failed")
     app.deploy("v2")
-    repaired = run if repair == "retry" else app.run()
-    repaired.call(repair, {} if repair == "retry" else {"from": run.id, "before": "ship"})
-    repaired.result()
-    assert repaired.names("note")[-2:] == ["first", "second"]
+    run.call("retry")
+    run.result()
+    assert run.call("status")["customStatus"] is None
 
 
-def test_a_fork_that_waits_for_its_permit_compensates_when_it_is_cancelled(app, key):
-    slot = limit("slot", key, concurrency=1)
-    run = app.start(slot, step("a", value=1, undo={}), step("b"), signal("go")).waits("go")
-    fork = app.run()
-    fork.call("fork", {"from": run.id, "before": "b"})
-    fork.waits("slot").call("cancel")
-    assert fork.failure("cancelled") == "RUN_CANCELLED"
-    assert fork.undone() == [("a", 1)]
+def test_a_patch_is_old_for_a_step_that_ended_after_the_retried_error(app):
+    old = step("charge", ms=2000)
+    new = op("patched", "p", old=[old], new=[step("charge-2")])
+    run = app.start(parallel([catch(FAILS_IN_V1)], [version(v1=[old], v2=[new])]), fail("NO"))
+    run.reaches("failed")
+    app.deploy("v2")
+    run.call("retry")
+    run.reaches("failed")
+    assert sorted(run.names()) == ["charge", "ship", "ship"]
+
+
+def test_a_fork_cannot_keep_a_step_that_its_source_is_going_to_undo(app, key):
+    run = app.start(step("a", undo={}), step("b", undo={"until": key}), fail("NO"))
+    run.logs("b", "undo")
+    request = {"from": run.id, "before": "b"}
+    assert app.run().rejection("fork", request) == "INVALID_ARGUMENT"
+    run.call("terminate")
+    assert app.run().call("fork", request)["repeats"] == ["b"]
+
+
+def test_a_fork_warns_of_a_step_that_is_still_running(app, key):
+    run = app.start(step("a"), step("b", until=key)).waits("b", "running")
+    command = ["workflows", "fork", run.actor, app.run().id, "--before", "a"]
+    assert 'also repeats "b"' in run_command("--server", app.node.address, *command).stderr

@@ -22,6 +22,7 @@ mod matching;
 pub(crate) mod operations;
 mod order;
 mod pacing;
+mod permits;
 mod receiving;
 mod reports;
 mod request;

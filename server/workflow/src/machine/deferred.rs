@@ -6,7 +6,8 @@ use callboard_proto::host::v1::{WorkflowRequest, workflow_request::Request};
 use callboard_types::{CallError, limits};
 use prost::Message as _;
 
-use super::{history::History, tentative::Tentative};
+use super::{history::History, permits, tentative::Tentative};
+use crate::state::RunState;
 
 /// A host's request, with what the node has found out about it.
 #[derive(Debug)]
@@ -61,6 +62,21 @@ impl Deferred {
         let asked = self.queue.remove(at)?;
         self.bytes -= asked.request.encoded_len() as u64;
         Some(asked)
+    }
+
+    /// Takes the oldest request that can begin after the replay.
+    pub(super) fn take_next(&mut self, state: &RunState, tentative: &Tentative) -> Option<Asked> {
+        let has_room = !self.queue.is_empty() && permits::has_room(state);
+        self.remove(|it| (has_room || !permits::is_limit(it)) && !tentative.covers(&it.name))
+    }
+
+    /// Takes the oldest limit that has only waited for the run to return a permit.
+    pub(super) fn take_limit(&mut self, history: &History, tentative: &Tentative) -> Option<Asked> {
+        self.remove(|it| {
+            permits::is_limit(it)
+                && !history.will_refuse(&it.name, it.shielded)
+                && !tentative.covers(&it.name)
+        })
     }
 
     /// Removes a request for which the function no longer waits. A patch stays, and so does a request that is about to be

@@ -19,6 +19,7 @@ use super::{
     idle::{self, Divergence},
     lifecycle, matching,
     pacing::Pacing,
+    permits::{self, HoldAndWait},
     reports,
     request::{self, has_capacity, identify, is_journal_full},
     routing::{Route, route},
@@ -30,7 +31,7 @@ use super::{
 use crate::{
     context::Context,
     journal::{Event, Kind},
-    pending::{Disconnect, Stop},
+    pending::{Disconnect, Phase, Stop},
     state::{Blocked, RunState},
     value::{Failure, Value},
 };
@@ -61,6 +62,7 @@ pub(super) struct Execution {
     /// The request that reports the end of the function or a restart, until the replay is complete.
     last_request: Option<Asked>,
     divergence: Divergence,
+    hold_and_wait: HoldAndWait,
     /// The end that is due. Running steps finish first, because they would be repeated otherwise.
     end: Option<End>,
 }
@@ -88,12 +90,17 @@ impl Execution {
         (!self.host.is_idle() || !self.is_waiting()).then(|| self.host.silent_ms(now))
     }
 
-    fn may_start(&self, cx: &Context<'_>) -> bool {
-        self.history.is_replayed() && self.end.is_none() && !cx.is_draining && !self.is_dry_run
+    fn is_past_journal(&self, state: &RunState) -> bool {
+        self.history.is_replayed()
+            || self.hold_and_wait.lets_branches_continue(state, &self.history)
+    }
+
+    fn may_start(&self, cx: &Context<'_>, state: &RunState) -> bool {
+        self.is_past_journal(state) && self.end.is_none() && !cx.is_draining && !self.is_dry_run
     }
 
     pub(super) fn is_eager(&self, cx: &Context<'_>, state: &RunState) -> bool {
-        self.may_start(cx)
+        self.may_start(cx, state)
             && self.history.accepts_any_name()
             && self.tentative.is_empty()
             && self.starter.unclaimed.is_empty()
@@ -206,7 +213,7 @@ impl Execution {
         if kind != Kind::Race {
             self.confirm(cx, state);
         }
-        match route(state, &self.history, request, kind, self.may_start(cx)) {
+        match route(state, &self.history, request, kind, self.may_start(cx, state)) {
             Route::Replay { was_refused } => {
                 if was_refused {
                     self.compensation.count_refusal();
@@ -241,7 +248,7 @@ impl Execution {
             cx.record(request::refusal(request, stop));
             self.sync(cx, state);
             self.history.wait(&request.name, request.index);
-        } else if !self.may_start(cx) {
+        } else if !self.may_start(cx, state) {
             self.deferred.push(asked);
         } else if stop == Stop::Cancelled {
             compensation::begin(cx, state, &self.history, None);
@@ -271,6 +278,8 @@ impl Execution {
             Err(blocked) => return self.block(blocked),
         };
         pending.after_error = self.history.errors.latest();
+        pending.in_replay = pending.kind == Kind::Limit
+            && (!self.history.is_replayed() || self.history.order.is_reserved(&pending.name));
         if self.history.is_replayed() {
             pending.ordered = matches!(pending.kind, Kind::Limit | Kind::Patch);
             self.status.store(cx, state);
@@ -286,7 +295,7 @@ impl Execution {
 
     /// Stores the tentative decisions. Returns true if there were any.
     fn confirm(&mut self, cx: &mut Context<'_>, state: &mut RunState) -> bool {
-        if self.tentative.is_empty() || !self.history.is_replayed() || self.end.is_some() {
+        if self.tentative.is_empty() || !self.is_past_journal(state) || self.end.is_some() {
             return false;
         }
         let races = self.tentative.confirm(cx, state, &self.history);
@@ -380,11 +389,18 @@ impl Execution {
             self.deferred.take_all().for_each(|asked| self.on_operation(cx, state, asked));
             return true;
         }
-        if self.may_start(cx) && self.start_next(cx, state) {
+        if !self.history.is_replayed()
+            && permits::has_room(state)
+            && let Some(limit) = self.deferred.take_limit(&self.history, &self.tentative)
+        {
+            self.on_operation(cx, state, limit);
+            return true;
+        }
+        if self.may_start(cx, state) && self.start_next(cx, state) {
             return true;
         }
         // The rest depends on which operations the function has requested or cancelled so far.
-        let is_open = self.may_start(cx) && self.history.order.is_open();
+        let is_open = self.may_start(cx, state) && self.history.order.is_open();
         let next = self.history.position();
         let receiver = receiver.filter(|it| is_open && it.arrival < next);
         let skippable = self.history.order.skippable();
@@ -417,11 +433,13 @@ impl Execution {
         } else if let Some(asked) = self.last_request.take() {
             self.on_last_request(cx, state, asked);
         } else if let Some(at) = self.starter.next(state) {
-            self.has_progressed = true;
             self.starter.start(cx, (state, at), &mut self.history, &mut self.host);
+            // Each try of a blocked run can request its permits again.
+            self.has_progressed |=
+                state.waiting.0.get(at).is_none_or(|it| it.state != Phase::Queued);
         } else if !has_capacity(state) {
             return waits::stop_paused(cx, &mut state.waiting);
-        } else if let Some(asked) = self.deferred.remove(|it| !self.tentative.covers(&it.name)) {
+        } else if let Some(asked) = self.deferred.take_next(state, &self.tentative) {
             self.on_operation(cx, state, asked);
         } else {
             let is_done = self.compensation.advance(cx, state, &self.history, &mut self.host);
@@ -451,7 +469,11 @@ impl Execution {
             Ok(true) => {}
             other => return other.err(),
         }
-        let mismatch = self.mismatch().filter(|_| !idle::awaits_permit(state, &self.history));
+        if !self.is_dry_run && self.hold_and_wait.check(cx, state, &mut self.history) {
+            return None;
+        }
+        let awaits_permit = permits::awaited_in_replay(state, &self.history).is_some();
+        let mismatch = self.mismatch().filter(|_| !awaits_permit);
         if let Some(problem) = mismatch.or_else(|| self.compensation.problem(state, &self.history))
         {
             let parts = (&mut self.history, &mut self.host, &mut self.deferred);

@@ -7,6 +7,7 @@ use callboard_types::{CallError, ErrorKind, limits};
 use super::{
     Run,
     errors::{Repeats, has_effect},
+    lifecycle::is_termination,
     new_state,
 };
 use crate::{
@@ -63,6 +64,12 @@ pub fn fork(
             _ => {}
         }
     }
+    if let Some(entry) = journal.iter().find(|it| it.undo).filter(|_| is_compensating(&rest)) {
+        return refuse(format!(
+            "the run is going to compensate {:?}; fork before that operation, or terminate the run first",
+            entry.name
+        ));
+    }
     if let Some(name) = unfinished.first() {
         return refuse(format!(
             "{name:?} was in progress at that point; fork before that operation"
@@ -88,4 +95,13 @@ pub fn fork(
         repeats.add(&entry.name);
     }
     Ok((Run::load(state), repeats))
+}
+
+fn is_compensating(entries: &[Entry]) -> bool {
+    let decides =
+        |it: &&Entry| matches!(it.event, Event::Failing | Event::Cancelled | Event::Retried);
+    entries
+        .iter()
+        .rfind(decides)
+        .is_some_and(|it| it.event != Event::Retried && !is_termination(it))
 }

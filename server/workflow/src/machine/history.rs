@@ -142,11 +142,9 @@ impl History {
         self.order.fix(rank);
     }
 
-    fn on_ended(&mut self, number: u64, mut entry: Entry) {
+    fn on_ended(&mut self, number: u64, entry: Entry) {
         let reserved = self.order.take_reserved(&entry.name);
         let rank = reserved.unwrap_or_else(|| Rank::of(number, &entry));
-        // The function must get past this limit again, to reach the operations that it has to compensate.
-        entry.error.take_if(|_| reserved.is_some() && self.cancelled_at.is_some());
         let arrival = self.signals.on_operation(&entry);
         let is_race = entry.kind == Some(Kind::Race);
         self.undo.on_ended(&entry);
@@ -162,7 +160,8 @@ impl History {
         let known = self.known.get_mut(&entry.name).expect("the operation was just added");
         known.ended = Some(rank);
         known.occurred = if is_race || entry.abandoned { 0 } else { arrival.unwrap_or(number) };
-        if arrival.is_some() || !known.is_required {
+        let is_grant = known.kind == Kind::Limit && entry.error.is_none();
+        if arrival.is_some() || !known.is_required && !is_grant {
             self.order.fix(rank);
         }
         // A replay does not request the compensations that have ended.

@@ -1,6 +1,6 @@
 //! Decides about a function that waits only for the node: it is suspended if it matches the journal, and blocked otherwise.
 
-use callboard_proto::host::v1::{WorkflowRequest, workflow_request::Request};
+use callboard_proto::host::v1::WorkflowRequest;
 
 use super::{
     deferred::Deferred,
@@ -10,12 +10,11 @@ use super::{
     host::HostLink,
     lifecycle,
     matching::explain_fork,
+    permits,
     request::{END_LABEL, code_changed, describe},
 };
 use crate::{
     context::Context,
-    journal::Kind,
-    pending::Pending,
     state::{Blocked, RunState},
 };
 
@@ -59,7 +58,7 @@ impl Divergence {
             return None;
         }
         // New code has added this limit to a part of the run that needs no permit any more.
-        if let Some(limit) = deferred.remove(|it| matches!(it.request, Some(Request::Permit(_)))) {
+        if let Some(limit) = deferred.remove(permits::is_limit) {
             host.wake(cx, limit.request.index, None);
             return None;
         }
@@ -85,13 +84,10 @@ impl Divergence {
     }
 }
 
-/// Returns true if the function waits for a permit, behind which it may yet request the stored operations.
-pub(super) fn awaits_permit(state: &RunState, history: &History) -> bool {
-    let is_requested = |it: &Pending| history.get(&it.name).is_some_and(|it| it.is_requested);
-    state.waiting.iter().any(|it| it.kind == Kind::Limit && is_requested(it))
-}
-
 /// Replaces a suspension from which nothing would wake the run.
 pub(super) fn unless_stalled(state: &RunState, end: End) -> End {
-    if state.waiting.0.is_empty() && state.next_due().is_none() { foreign::stalled() } else { end }
+    if !state.waiting.0.is_empty() || state.next_due().is_some() {
+        return end;
+    }
+    if permits::has_room(state) { foreign::stalled() } else { End::Blocked(permits::too_many()) }
 }

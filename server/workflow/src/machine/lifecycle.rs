@@ -3,7 +3,7 @@
 use callboard_types::{CallError, ErrorKind, limits};
 
 use super::{
-    errors::has_effect, operations::Outcome, request::check_signal_name, retry,
+    errors::has_effect, operations::Outcome, permits, request::check_signal_name, retry,
     setbacks::has_deployed, signals::count_unread,
 };
 use crate::{
@@ -206,6 +206,12 @@ pub(super) fn cancellation(verb: &str, reason: &str, by: &str) -> Entry {
     entry.with_error(Failure::new(ErrorKind::RunCancelled, text))
 }
 
+/// The journal tells a termination from a cancellation only by its text.
+pub(super) fn is_termination(entry: &Entry) -> bool {
+    entry.event == Event::Cancelled
+        && entry.error.as_ref().is_some_and(|it| it.message.starts_with("the run was terminated"))
+}
+
 /// Cancels an unfinished run. A run that is already compensating keeps its error.
 pub(super) fn cancel(cx: &mut Context<'_>, state: &mut RunState, entry: Entry) {
     if state.error.is_none() {
@@ -228,6 +234,7 @@ pub(super) fn block(cx: &mut Context<'_>, state: &mut RunState, mut blocked: Box
         state.stragglers.add_running(cx, &state.token, &mut state.waiting.0[at]);
         state.waiting.lose_attempt(cx, at, true);
     }
+    permits::decline_unused(cx, state);
     blocked.since = state.blocked.as_ref().map_or(cx.now.wall, |before| before.since);
     schedule_try(cx, &mut blocked);
     if state.blocked.is_none() {

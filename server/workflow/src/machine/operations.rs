@@ -141,6 +141,10 @@ impl Operations {
             match (pending.kind, pending.state) {
                 (Kind::Child, Phase::Waiting) => cancel_child(cx, pending),
                 (Kind::Call, Phase::Waiting) | (_, Phase::Running) => {}
+                // The function must get past this limit, to reach the operations that it has to compensate.
+                _ if pending.in_replay && stop == Stop::Cancelled => {
+                    self.end(cx, at, Outcome::Empty)
+                }
                 _ if pending.attempts > 0 => self.end(cx, at, Outcome::Uncertain(stop.error())),
                 _ => self.end(cx, at, Outcome::Rejected(stop.error())),
             }

@@ -58,6 +58,10 @@ impl Order {
         }
     }
 
+    pub(super) fn is_reserved(&self, name: &str) -> bool {
+        self.reserved.contains_key(name)
+    }
+
     pub(super) fn take_reserved(&mut self, name: &str) -> Option<Rank> {
         self.reserved.remove(name)
     }

@@ -5,6 +5,7 @@ use callboard_types::{CallError, ErrorKind, limits};
 use super::{
     lifecycle::{check_input, on_timer, reply_to_parent, wake},
     operations::Outcome,
+    permits,
     retry::retry_child,
 };
 use crate::{
@@ -65,6 +66,9 @@ fn on_grant(cx: &mut Context<'_>, state: &mut RunState, permit: Waiter) {
     } else if pending.state == Phase::Queued {
         pending.state = Phase::Ready;
         pending.due_at = None;
+    }
+    if state.blocked.is_some() && !state.active {
+        permits::decline_unused(cx, state);
     }
     wake(cx, state);
 }

@@ -123,12 +123,6 @@ pub(super) fn admit(
     if is_journal_full(state) && !request.name.starts_with(UNDO_PREFIX) {
         return Err(journal_full());
     }
-    let requested = || state.waiting.iter().filter(|it| it.kind == kind).count();
-    if kind == Kind::Limit && state.permits.len() + requested() >= limits::RUN_LINKS_MAX {
-        let limit = limits::RUN_LINKS_MAX;
-        let text = format!("a run can hold at most {limit} permits; put the limit on a step");
-        return Err(Blocked::new("INVALID_OPERATION", text));
-    }
     if let Some(Request::Step(step)) = &request.request
         && let Some(limit) = step.limit.as_ref().filter(|it| it.concurrency > 0)
         && state.permits.iter().any(|it| it.actor == limiter_of(cx, limit))

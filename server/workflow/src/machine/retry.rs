@@ -20,9 +20,6 @@ pub(super) fn retry(
     if let Some(name) = &options.skip_signal {
         cx.record(Entry { by: by.to_owned(), ..skip_signal(state, name)? });
     } else if state.status == Status::Failed {
-        if !options.force {
-            check_format_1(state)?;
-        }
         return reopen(cx, state, options, by);
     } else {
         state.check_unfinished()?;
@@ -63,7 +60,7 @@ fn check_format_1(state: &RunState) -> Result<(), CallError> {
     /// The operation's error, and the function's failure.
     const FAILURE_ENTRIES: u64 = 2;
     let has_continued = state.retry_from().is_some_and(|it| it + FAILURE_ENTRIES < state.entries);
-    if state.repair.is_some() || !has_continued {
+    if state.repair.is_some() || state.cancelled || !has_continued {
         return Ok(());
     }
     let text = "the run failed before release 0.3.0, and may have run further operations after its error, such as a refund. \
@@ -149,6 +146,12 @@ fn reopen(
     }
     if !options.force {
         check_safe(state, from)?;
+        check_format_1(state)?;
+    }
+    // An error handler may have set the last status. The replay sets the earlier ones again.
+    if state.stored_status.count > 0 {
+        state.custom_status = None;
+        state.stored_status.binary = None;
     }
     repeats.append(&state.repair.take().unwrap_or_default().stopped);
     state.crashes = 0;

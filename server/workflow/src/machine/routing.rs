@@ -6,6 +6,7 @@ use callboard_proto::host::v1::{
 
 use super::{
     history::History,
+    permits,
     request::{has_capacity, is_journal_full, journal_full, repeated_name},
 };
 use crate::{
@@ -56,6 +57,7 @@ pub(super) fn route(
         }
         (_, Some(_)) => Route::Block(repeated_name(name)),
         (Kind::Limit, None) if history.will_refuse(name, request.shielded) => Route::Defer,
+        (Kind::Limit, None) if !permits::has_room(state) => Route::Defer,
         // New code may add these in front of stored operations.
         (Kind::Limit | Kind::Patch, None) => Route::Begin(refusal),
         _ if has_capacity(state) && (has_started || may_start) => Route::Begin(refusal),

@@ -72,9 +72,11 @@ pub(super) fn request_permit(
     at: usize,
     limit: &FlowLimit,
 ) {
-    new_ticket(state, at);
+    // A blocked run declines a permit, and a later execution requests another for the same attempt.
+    let ticket = format!("{}-{}", new_ticket(state, at), state.executions);
     let period_ms = if limit.period_ms == 0 { 1_000 } else { limit.period_ms };
     let pending = &mut state.waiting.0[at];
+    pending.ticket = ticket;
     pending.limit = Some((limit.concurrency, limit.rate, period_ms));
     pending.peer = Some(limiter_of(cx, limit));
     pending.state = Phase::Queued;

@@ -1,7 +1,8 @@
 //! Finds the entries of a journal that no longer count after a retry, a fork or a skipped signal.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use super::errors::has_effect;
 use crate::journal::{Entry, Event, Kind};
 
 /// Returns the numbers of those entries. Also marks the operations that the function need not request again, because it may
@@ -9,20 +10,11 @@ use crate::journal::{Entry, Event, Kind};
 pub(super) fn find(entries: &mut [Entry]) -> BTreeSet<u64> {
     let mut retried_from = u64::MAX;
     let mut skipped_from = u64::MAX;
-    let mut has_lost_permits = false;
     let mut voided = BTreeSet::new();
-    let mut limits = BTreeSet::new();
+    let times = Vec::from_iter(entries.iter().map(|it| it.at));
     let mut retried = Vec::new();
     for (at, entry) in entries.iter_mut().enumerate().rev() {
         let number = at as u64;
-        // A retried run has released its permits, and a fork never had them.
-        has_lost_permits |= matches!(entry.event, Event::Retried | Event::Forked);
-        if entry.kind == Some(Kind::Limit) {
-            // A request that had failed keeps its error, unless a node of release 0.2.0 has repeated it.
-            let is_last = limits.insert(entry.name.clone());
-            let stays = is_last && entry.ordered && entry.error.is_some();
-            voided.extend((has_lost_permits && !stays).then_some(number));
-        }
         entry.is_optional = number > skipped_from && entry.kind.is_some_and(Kind::is_wait);
         match entry.event {
             Event::Retried => retried_from = retried_from.min(entry.from),
@@ -33,16 +25,48 @@ pub(super) fn find(entries: &mut [Entry]) -> BTreeSet<u64> {
             _ => {}
         }
         if number >= retried_from {
+            let failed_at = usize::try_from(retried_from).map_or(0, |from| times[from]);
+            // The function has requested such an operation before it saw the error, so it does that again.
+            let is_required = has_effect(entry)
+                && entry.error.is_none()
+                && !entry.abandoned
+                && entry.since < failed_at;
+            entry.is_optional = !is_required;
             retried.push((number, entry));
         }
     }
     let mut failures = Failures::default();
     for (number, entry) in retried.into_iter().rev() {
         voided.extend(failures.include(entry).then_some(number));
-        entry.is_optional = true;
         entry.abandoned = false;
     }
+    add_lost_permits(entries, &mut voided);
     voided
+}
+
+/// Adds the limits whose permits the run must acquire again. A retried run has released them, and a fork never had them.
+fn add_lost_permits(entries: &[Entry], voided: &mut BTreeSet<u64>) {
+    let mut has_lost_permits = false;
+    let mut limits = BTreeSet::new();
+    let mut winners = BTreeMap::new();
+    for (at, entry) in entries.iter().enumerate().rev() {
+        let number = at as u64;
+        let name = entry.name.as_str();
+        has_lost_permits |= matches!(entry.event, Event::Retried | Event::Forked);
+        if has_lost_permits && entry.kind == Some(Kind::Race) && !voided.contains(&number) {
+            winners.insert(name, entry.target.as_str());
+        } else if entry.kind == Some(Kind::Limit) {
+            let is_repeated = !limits.insert(name);
+            let has_lost_race = name.match_indices('/').any(|(at, _)| {
+                winners
+                    .get(&name[..at])
+                    .is_some_and(|it| name[at + 1..].split('/').next() != Some(it))
+            });
+            let needs_no_permit = has_lost_race || entry.ordered && entry.error.is_some();
+            voided
+                .extend((has_lost_permits && (is_repeated || !needs_no_permit)).then_some(number));
+        }
+    }
 }
 
 /// The errors that one retry discards.

@@ -42,9 +42,6 @@ pub(super) fn check_overlap(
     name: &str,
     wait: &SignalOperation,
 ) -> Result<(), Box<Blocked>> {
-    if wait.may_follow_loser == Some(false) {
-        return Ok(());
-    }
     let signal = &wait.signal;
     let is_rival = |it: &Pending| it.kind == Kind::Signal && it.target == *signal && !it.is_paused;
     let loser = state.waiting.iter().find(|it| is_rival(it) && (it.overtaken || it.outlasted));
@@ -55,7 +52,8 @@ pub(super) fn check_overlap(
          If both waits are intended, use two signals",
         loser.name
     );
-    if loser.overtaken {
+    // A host does not recognise a race that the function has built by hand, so there is always a warning.
+    if loser.overtaken && wait.may_follow_loser != Some(false) {
         let mut blocked = Blocked::new("OVERLAPPING_WAITS", text);
         name.clone_into(&mut blocked.requested);
         return Err(blocked);

@@ -45,7 +45,7 @@ fn a_stored_run_continues_and_compensates() {
 fn every_field_of_format_2_is_kept() {
     let state = r##"{"status":"blocked","startedAt":5,"operations":2,"entries":4,"bytes":400,"token":"t","inputHash":"",
     "waiting":[{"name":"a","kind":"step","state":"running","since":6,"number":1,"outlasted":true,"hasSignal":true,
-    "superseded":true,"nonce":"n","repeatable":true,
+    "superseded":true,"nonce":"n","inReplay":true,"repeatable":true,
     "execution":2,"timeoutAt":9,"timeoutMs":3,"disconnect":"crashed","checkpoint":{"json":7},"checkpointAt":8,
     "invalidResult":"large","arguments":"#1f","ordered":true,"afterError":2}],
     "blocked":{"reason":"HOST_FAILED","message":"m","since":7,"builds":[3]},"unread":{"go":1},"permitTickets":{"slot":"t-1"},

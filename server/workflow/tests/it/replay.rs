@@ -244,6 +244,6 @@ fn a_later_wait_comes_first_only_if_the_host_suspects_a_loser() {
         let wait = SignalOperation { signal: "stop".into(), timeout_ms: None, may_follow_loser };
         flow.request("2", Request::Signal(wait));
         assert_eq!(flow.send("stop", "x"), [value(receiver, "x")]);
-        assert_eq!(flow.run.state().warnings.is_empty(), may_follow_loser == Some(false));
+        assert_eq!(flow.run.state().warnings[0].reason, "OVERLAPPING_WAITS");
     }
 }

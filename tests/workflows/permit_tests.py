@@ -1,0 +1,101 @@
+"""Permits in runs that are retried, forked, blocked or changed."""
+
+import pytest
+
+from programs import (
+    fail,
+    limit,
+    note,
+    op,
+    parallel,
+    race,
+    scope,
+    signal,
+    step,
+    version,
+)
+
+FAILS_IN_V1 = version(v1=[step("ship", fail="NO")], v2=[step("ship")])
+RELEASE = op("release", "slot")
+
+
+@pytest.mark.parametrize("repair", ["retry", "fork"])
+def test_a_permit_that_is_acquired_again_keeps_its_place(app, key, repair):
+    permit = note("first", limit("slot", key, concurrency=1))
+    branches = parallel([permit], [note("second", signal("go"))])
+    run = app.start(branches, step("use", observe=True), FAILS_IN_V1)
+    run.logs("first", "note").signal("go")
+    run.reaches("failed")
+    app.deploy("v2")
+    repaired = run if repair == "retry" else app.run()
+    repaired.call(repair, {} if repair == "retry" else {"from": run.id, "before": "ship"})
+    repaired.result()
+    assert repaired.names("note")[-2:] == ["first", "second"]
+
+
+def test_a_fork_that_waits_for_its_permit_compensates_when_it_is_cancelled(app, key):
+    slot = limit("slot", key, concurrency=1)
+    run = app.start(slot, step("a", value=1, undo={}), step("b"), signal("go")).waits("go")
+    fork = app.run()
+    fork.call("fork", {"from": run.id, "before": "b"})
+    fork.waits("slot").call("cancel")
+    assert fork.failure("cancelled") == "RUN_CANCELLED"
+    assert fork.undone() == [("a", 1)]
+
+
+def test_a_run_compensates_when_it_is_cancelled_behind_an_added_limit(app, key):
+    slot = limit("slot", key, concurrency=1)
+    app.start(slot, signal("end")).waits("end")
+    run = app.start(version(v1=[], v2=[slot]), step("a", value=1, undo={}), signal("go"))
+    run.waits("go")
+    app.deploy("v2")
+    run.signal("go")
+    run.waits("slot").call("cancel")
+    assert (run.failure("cancelled"), run.undone()) == ("RUN_CANCELLED", [("a", 1)])
+
+
+def test_a_fork_compensates_a_loser_behind_a_limit(app, key):
+    work = [limit("slot", key, concurrency=1), step("a", until=key, undo={})]
+    ending = version(v1=[step("b", ms=1000), step("c")], v2=[step("b"), fail("NO")])
+    run = app.start(race("r", work=work, stop=[signal("stop")]), ending)
+    run.logs("r/work/a").signal("stop")
+    run.result()
+    app.deploy("v2")
+    fork = app.run()
+    fork.call("fork", {"from": run.id, "before": "c"})
+    assert (fork.failure(), fork.undone()) == ("NO", [("r/work/a", None)])
+
+
+def test_a_retry_continues_with_fewer_permits_than_the_run_had(app, key):
+    slot = version(v1=[limit("slot", key, concurrency=2)], v2=[limit("slot", key, concurrency=1)])
+    work = [slot, step("a"), signal("go"), FAILS_IN_V1, RELEASE]
+    run = app.start(parallel([scope("x", *work)], [scope("y", *work)]))
+    run.waits("x/go").waits("y/go").signal("go")
+    run.reaches("failed")
+    app.deploy("v2")
+    run.call("retry")
+    run.signal("go")
+    run.result()
+    assert [run.names().count(it) for it in ("x/a", "y/a")] == [1, 1]
+
+
+def test_more_branches_wait_for_a_permit_than_a_run_can_hold(app, key):
+    work = [limit("slot", key, concurrency=20), step("a"), RELEASE]
+    run = app.start(parallel(*([scope(f"n{at}", *work)] for at in range(300))), FAILS_IN_V1)
+    run.reaches("failed")
+    app.deploy("v2")
+    run.call("retry")
+    run.result()
+    assert len(run.names()) == 302
+
+
+def test_a_blocked_run_does_not_keep_the_permit_of_a_step(app, key):
+    holder = app.start(limit("slot", key, concurrency=1), signal("end")).waits("end")
+    limited = step("a", limit={"key": key, "concurrency": 1})
+    run = app.start(version(v1=[step("old")], v2=[step("new")]), limited).waits("a", "queued")
+    app.deploy("v2")
+    holder.signal("end")
+    assert run.blocked()["reason"] == "CODE_CHANGED"
+    assert app.start(limited).result() == [None]
+    app.deploy("v1")
+    assert run.result() == [[None], None]
