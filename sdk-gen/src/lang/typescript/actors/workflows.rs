@@ -30,7 +30,13 @@ impl Writer<'_> {
         if self.is_empty(&run.output) {
             result_init.push_str(" | void");
         }
-        let types = format!("<{input_init}, {result}, {signals}>");
+        let mut types = format!("{input_init}, {result}, {signals}");
+        let mut handle_types = format!("typeof {spec}.signals, {input_init}");
+        if let Some(status) = workflow.status {
+            types = format!("{types}, {}", self.message_type(&status.output));
+            handle_types = format!("{handle_types}, {}", self.init_type(&status.output));
+        }
+        let types = format!("<{types}>");
         let declare = self.sdk("declareWorkflow");
         let [def_type, handle_type, hosted] =
             ["WorkflowDef", "Workflow", "HostedWorkflow"].map(|name| self.sdk_type(name));
@@ -44,9 +50,7 @@ impl Writer<'_> {
             .line(format!("export const {def}: {def_type}{types} = {declare}({spec});"))
             .blank()
             .line("/** The handle that the workflow's function receives. */")
-            .line(format!(
-                "export type {handle} = {handle_type}<typeof {spec}.signals, {input_init}>;"
-            ))
+            .line(format!("export type {handle} = {handle_type}<{handle_types}>;"))
             .blank()
             .line("/** Returns the workflow with its function, to pass to `serve`. */")
             .line(format!("export function {define}("))
