@@ -85,7 +85,7 @@ func (e *Error) Is(target error) bool {
 	if other, ok := target.(*Error); ok {
 		return other != nil && e.Reason == other.Reason
 	}
-	return target == context.Canceled && (e.Code == codes.Canceled || e.Reason == "OPERATION_STOPPED" || e.Reason == "RUN_CANCELLED") ||
+	return target == context.Canceled && (e.Code == codes.Canceled || e.Reason == "OPERATION_STOPPED") ||
 		target == context.DeadlineExceeded && e.Code == codes.DeadlineExceeded
 }
 

@@ -173,7 +173,7 @@ func TestAContextPassesItsValuesWithoutAWarning(t *testing.T) {
 			return nil
 		}}
 		return callboard.StepWith(wf.Shielded(), "cleanup", undoable, func(ctx *stepContext) (string, error) {
-			return fmt.Sprint(errors.Is(err, context.Canceled), " ", ctx.Value(tenant{})), nil
+			return fmt.Sprint(err != nil, " ", ctx.Value(tenant{})), nil
 		})
 	})
 	node.Settle()

@@ -220,22 +220,20 @@ class DatedPatch(Patch):
 async def a_result_keeps_what_its_json_lacks() -> None:
     at = datetime(2030, 3, 30, tzinfo=ZoneInfo("Europe/Berlin"))
     patches = [Patch(data={"a": (at, Decimal(1)), "b": {1: 2}}), DatedPatch(at=at)]
-    cases: list[Any] = [
-        *((datetime, at), (Path, Path("a/b")), (tuple[datetime, int], (at, 1))),
-        *((dict[str, list[int]], defaultdict(list, a=[1])), (list[Patch], patches)),
-    ]
 
     @workflow
-    async def exact(wf: Workflow, is_declared: bool) -> None:
-        for index, (kind, value) in enumerate(cases):
-            returns: Any = kind if is_declared else None
-            result = await wf.step(str(index), lambda it: it, value, returns=returns)
+    async def exact(wf: Workflow, _: None) -> None:
+        for index, value in enumerate([at, Path("a/b"), defaultdict(list, a=[1]), patches]):
+            result = await wf.step(str(index), lambda it: it, value)
             assert repr(result) == repr(value)
         assert [one.model_fields_set for one in result] == [{"data"}, {"at"}]
 
     async with TestNode(exact, always_replay=True) as node:
-        for is_declared in (False, True):
-            await exact.ref(node.client, str(is_declared)).run(is_declared)
+        await exact.ref(node.client, "r").run()
+
+
+def a_declared_result_stays_readable_for_an_old_host() -> None:
+    assert StepCodec(Patch).encode(Patch(name="a")).data == b'{"name":"a","data":null}'
 
 
 class Response:
@@ -260,6 +258,7 @@ async def an_error_keeps_its_causes_and_names_its_missing_fields() -> None:
         assert (error.reason, error.own_reason) == ("ACTION_ERROR", "gone")
         assert isinstance(error.__cause__, ValidationError)
         assert error.__cause__.errors()[0]["loc"] == ("id",)
+        assert error.__cause__.errors()[0]["input"] == "(not stored)"
         for owner, name in ((error, "body"), (error.response, "token")):
             with pytest.raises(AttributeError, match="was not stored"):
                 getattr(owner, name)

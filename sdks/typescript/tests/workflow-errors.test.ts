@@ -38,8 +38,8 @@ class Declined extends Error {
 }
 
 function httpError(): Promise<never> {
-  const response = { status: 404, body: "x".repeat(20_000), config: { token: "secret", transform() {} } };
-  const error = Object.assign(new Error("404"), { response, reason: "gone" });
+  const response = { status: 404, url: "/?key=secret", body: "x".repeat(20_000), config: { token: "secret", transform() {} } };
+  const error = Object.assign(new Error("404"), { response, request: { token: "secret" }, reason: "gone" });
   return Promise.reject(Object.assign(error, { cause: error }));
 }
 

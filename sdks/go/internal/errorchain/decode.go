@@ -97,7 +97,7 @@ func (s stored) Is(target error) bool {
 				return true
 			}
 		case !slices.Contains(l.Methods, "Is") || l.isFrom(standardMatchers...) || target == s.tree.Unrelated:
-		case l.Type == typeName(reflect.TypeOf(target)):
+		case !l.Incomplete && l.Type == typeName(reflect.TypeOf(target)):
 			own := reflect.New(reflect.TypeOf(target)).Elem()
 			if _, ok := target.(matcher); ok && inner.construct(own, nil) && own.Interface().(matcher).Is(target) {
 				return true

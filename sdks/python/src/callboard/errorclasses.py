@@ -15,7 +15,7 @@ from .protocol.callboard.type.v1 import type_pb2
 
 _COMBINED_CLASSES_MAX = 256
 #: A handler for any `CallError` decides by these fields, so they are always the operation's.
-_OPERATION_FIELDS = ("reason", "crashed")
+_OPERATION_FIELDS = ("reason", "crashed", "metadata")
 
 
 class _Combined:
@@ -135,12 +135,11 @@ def _allocate(kind: Any, values: dict[str, Any]) -> Any:
 def _validation_error(kind: Any, values: dict[str, Any]) -> Any:
     from pydantic_core import PydanticCustomError
 
-    inputs = iter(values.get("__inputs__", ()))
     lines = [
         {
             "type": PydanticCustomError(line["type"], line["msg"], line.get("ctx")),
             "loc": tuple(line["loc"]),
-            "input": next(inputs, "(too large to store)"),
+            "input": "(not stored)",
         }
         for line in values["__lines__"]
     ]

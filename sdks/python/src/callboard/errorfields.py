@@ -66,8 +66,8 @@ def _values(error: Any) -> dict[str, Any]:
             values["__text__"] = str(error)
         # Pydantic's ValidationError keeps its content outside Python's attributes.
         if hasattr(type(error), "from_exception_data"):
-            lines = jsontext.loads(error.json(include_url=False).encode())
-            values["__inputs__"] = [line.pop("input") for line in lines]
+            # The input can be a whole request, with its passwords.
+            lines = jsontext.loads(error.json(include_url=False, include_input=False).encode())
             values |= {"title": error.title, "__lines__": lines}
     return values
 

@@ -97,7 +97,7 @@ class _Hooks:
         if (owner := _owner(None)) is None:
             return self._create_future()
         future = owner.create_future()
-        if sys._getframe(1).f_globals.get("__name__") == "asyncio.queues":
+        if sys._getframe(1).f_code is asyncio.Queue.get.__code__:
             for branch in ENCLOSING.get():
                 branch.add_queue_wait(future)
         return future

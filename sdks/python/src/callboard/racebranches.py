@@ -26,6 +26,7 @@ class RaceBranch:
         self._scope = scope
         self._warn = warn
         self._has_lost = False
+        self._task: asyncio.Task[Any] | None = None
         self._queue_waits: list[asyncio.Future[Any]] = []
         self._outer_operations: dict[str, asyncio.Future[Any]] = {}
         #: The reason and the message of a warning that is due if the branch loses.
@@ -34,6 +35,7 @@ class RaceBranch:
     async def run(self, start: Callable[[], Awaitable[T]]) -> T:
         """Runs the branch's code. It needs its own task."""
         ENCLOSING.set((*ENCLOSING.get(), self))
+        self._task = asyncio.current_task()
         try:
             work = start()
             value = await work
@@ -51,7 +53,10 @@ class RaceBranch:
         return value
 
     def add_queue_wait(self, wait: asyncio.Future[Any]) -> None:
-        """Adds a wait of `asyncio.Queue`, which is cancelled if the branch loses."""
+        """Adds a wait of `asyncio.Queue.get`, which is cancelled if the branch loses."""
+        # A task that the branch has started may serve other branches too.
+        if asyncio.current_task() is not self._task:
+            return
         self._queue_waits = [*(one for one in self._queue_waits if not one.done()), wait]
         if self._has_lost:
             wait.cancel()

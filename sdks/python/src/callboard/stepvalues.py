@@ -7,7 +7,7 @@ from typing import Any
 
 from google.protobuf.message import Message
 
-from . import jsontext, typedvalues, valuedetails
+from . import jsontext, typedvalues
 from .actor import default_codec
 from .codec import JSON, PROTOBUF, ExactCodec, any_payload, fill_payload, media_type
 from .errors import PayloadError
@@ -17,7 +17,7 @@ from .sortedsets import with_stable_order
 #: Larger arguments are sent as a hash.
 ARGUMENT_BYTES_MAX = 4096
 #: A value that its declared type cannot restore is stored as `{"$pythonTypes": ..., "value": ...}`.
-#: The first field has a description of `typedvalues`, or an object with `valuedetails`.
+#: Any other value must stay unwrapped, because a host of 0.2.0 would misread the wrapper.
 _TYPES = "$pythonTypes"
 
 
@@ -39,7 +39,7 @@ class StepCodec:
             payload = Payload()
             fill_payload(payload, self._codec, value)
             if not _has_types(value):
-                return self._with_details(value, payload)
+                return payload
             plain, types = typedvalues.split(value)
         except (TypeError, NameError):  # the latter for an annotation that cannot be resolved
             plain, types = typedvalues.split(value)
@@ -65,9 +65,6 @@ class StepCodec:
         if not _has_types(stored):
             value = codec.decode(payload)
             return with_stable_order(value) if self._is_declared else value
-        if isinstance(details := stored[_TYPES], dict):
-            value = codec.decode(_json(stored["value"]))
-            return with_stable_order(valuedetails.restore(value, details, typedvalues.join))
         try:
             return typedvalues.join(stored["value"], stored[_TYPES])
         except PayloadError:
@@ -75,17 +72,6 @@ class StepCodec:
             if not self._is_declared or _is_plain(value := codec.decode(_json(stored["value"]))):
                 raise
             return with_stable_order(value)
-
-    def _with_details(self, value: object, payload: Payload) -> Payload:
-        if not self._is_declared or payload.content_type != JSON:
-            return payload
-        try:
-            details = valuedetails.find(value, self._codec.decode(payload), typedvalues.split)
-        except PayloadError:  # Corrected code can read the result without repeating the step.
-            return payload
-        return (
-            _json({_TYPES: details, "value": jsontext.loads(payload.data)}) if details else payload
-        )
 
 
 def fingerprint(name: str, arguments: tuple[object, ...]) -> Payload:

@@ -1,4 +1,4 @@
-"""Finds what the JSON of a declared type or of a Pydantic model loses, and restores it.
+"""Finds what the JSON of a Pydantic model loses, and restores it.
 
 Details are a tree, which journals store. A node has `value`, which replaces the decoded value, or
 `unset`, the fields that a model was not given, and `parts`, the nodes of its fields or items.

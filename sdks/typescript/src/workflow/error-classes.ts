@@ -15,7 +15,7 @@ import { classNames, ERROR_CLASS_BYTES_MAX, ErrorWriter } from "./error-fields.j
 import { untag } from "./tagged.js";
 
 /** A handler for any `CallboardError` decides by these fields. Only code that asks for a class sees that class's own. */
-const OPERATION_FIELDS = new Set(["reason", "retry", "fromActor", "crashed"]);
+const OPERATION_FIELDS = new Set(["reason", "retry", "fromActor", "crashed", "metadata"]);
 const HIDDEN_FIELDS = new Set(["message", "cause", "_zod"]);
 const NO_CLASS: StoredObject = { js: [], fields: [], missing: [] };
 

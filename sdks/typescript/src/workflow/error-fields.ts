@@ -19,11 +19,13 @@ export type Stored = { readonly value: unknown } | { readonly items: readonly St
 
 export const ERROR_CLASS_BYTES_MAX = 16 * 1_024;
 const DEPTH_MAX = 8;
+/** Matches the fields of a response that can hold cookies or keys. */
+const CREDENTIAL_FIELD = /(headers?|url)$/i;
 /** The number of fields that are examined in one error, at all depths. */
 const FIELDS_MAX = 1_000;
 const STANDARD_CLASSES = new Set(["Object", "Error", "CallboardError", "ActorError"]);
 const STANDARD_FIELDS = new Set(["message", "code", "reason", "retry", "retryAfterMs", "fromActor", "crashed", "metadata", "details", "replyMetadata"]);
-/** HTTP clients keep credentials in these fields, so they are not searched for data. */
+/** HTTP clients keep credentials in these fields, so their objects are not stored. */
 const REQUEST_FIELDS = new Set(["config", "options", "request", "req"]);
 
 /** Describes one thrown value. */
@@ -84,6 +86,9 @@ export class ErrorWriter {
     if (Array.isArray(value) && value.some((item) => item instanceof Error)) {
       return { items: value.map((item) => this.#field(name, item)) };
     }
+    if (typeof value === "object" && value !== null && REQUEST_FIELDS.has(name)) {
+      throw new TypeError("The field may contain credentials.");
+    }
     try {
       const whole = { value: tag(value) };
       if (sizeOf(whole) > ERROR_CLASS_BYTES_MAX) {
@@ -92,10 +97,12 @@ export class ErrorWriter {
       return whole;
     } catch (error) {
       const isRecord = isPlain(value) || (name === "response" && typeof value === "object" && !(Symbol.iterator in Object(value)));
-      if (!isRecord || REQUEST_FIELDS.has(name)) {
+      if (!isRecord) {
         throw error;
       }
-      return this.#fill({ fields: [], missing: [] }, value, fieldNames(value as object));
+      const names = fieldNames(value as object);
+      const missing = names.filter((key) => CREDENTIAL_FIELD.test(key));
+      return this.#fill({ fields: [], missing }, value, names.filter((key) => !missing.includes(key)));
     }
   }
 }

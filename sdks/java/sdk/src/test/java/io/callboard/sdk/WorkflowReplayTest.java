@@ -277,13 +277,27 @@ class WorkflowReplayTest {
     var run = start(true, (wf, input) -> originals.stream().map(original -> {
       try {
         return wf.step(original.getClass().getSimpleName(), StepOptions.of(String.class).withRetry(RetryPolicy.DEFAULT.withAttempts(1)), step -> {
-          throw original instanceof Numbered ? (ActorError) new ActorError(ErrorCode.ABORTED, "FINAL", "final").initCause(original) : original;
+          throw original;
         });
       } catch (ActorError e) {
         return details(e.getCause());
       }
     }).toList().toString());
     assertEquals(originals.stream().map(WorkflowReplayTest::details).toList().toString(), run.result());
+  }
+
+  @Test
+  void theCauseOfAnActorErrorIsNotStored() {
+    var run = start(true, (wf, input) -> {
+      try {
+        return wf.step("hide", StepOptions.of(String.class), step -> {
+          throw (ActorError) new ActorError(ErrorCode.ABORTED, "FINAL", "final").initCause(new IllegalStateException("secret"));
+        });
+      } catch (ActorError e) {
+        return e.reason() + " " + e.getCause();
+      }
+    });
+    assertEquals("FINAL null", run.result());
   }
 
   private static String details(Throwable thrown) {

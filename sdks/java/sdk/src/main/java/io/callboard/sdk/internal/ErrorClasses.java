@@ -40,7 +40,7 @@ final class ErrorClasses {
 
   /** Omits the fields that JSON cannot hold, and the fields and causes that are too large. */
   static String describe(Throwable thrown) {
-    if (isSdkClass(thrown.getClass()) && thrown.getCause() == null) {
+    if (isSdkClass(thrown.getClass())) {
       return "";
     }
     ObjectNode root = ExactJson.MAPPER.createObjectNode();
@@ -51,6 +51,10 @@ final class ErrorClasses {
         break;
       }
       fields(one.getClass()).forEach(field -> add(root, (ObjectNode) description.get("fields"), field.getName(), () -> read(field, one)));
+      // Programs wrap an exception in an ActorError to keep its secrets inside the host.
+      if (one instanceof CallException) {
+        break;
+      }
       parent = description;
     }
     return root.path("cause").toString();
