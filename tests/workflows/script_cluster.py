@@ -13,6 +13,7 @@ from script_app import FINISHED
 class ScriptCluster(Deployment):
     def __init__(self, folder):
         super().__init__(folder)
+        self._statuses = {}
         (folder / "events").touch()
 
     def script_host(self, language, version="v1", server=None):
@@ -42,7 +43,9 @@ class ScriptCluster(Deployment):
 
     def statuses(self):
         rows = self.client.rows("SELECT _key, status FROM Script WHERE status >= ''")
-        return {row["key"]: row["status"] for row in rows}
+        # The query misses a run whose status changes between two pages.
+        self._statuses |= {row["key"]: row["status"] for row in rows}
+        return dict(self._statuses)
 
     def wait_for_all(self, ends=FINISHED, but=0):
         """Fails if no run finishes for three minutes."""
