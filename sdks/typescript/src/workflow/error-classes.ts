@@ -55,7 +55,7 @@ export function restoreError(wire: CallError, description: string): Error {
 }
 
 /** Describes an error that is part of a value or of another error. */
-export function storeError(error: Error, writer = new ErrorWriter(storeError)): StoredObject {
+export function storeError(error: Error, writer: ErrorWriter = new ErrorWriter(storeError)): StoredObject {
   const stored = received.get(error)?.stored ?? writer.error(error);
   const wire = wireErrorOf(error) ?? (isCallboardError(error) ? errorToWire(error, error.fromActor) : undefined);
   return wire === undefined ? stored : { ...stored, wire: Buffer.from(toBinary(CallErrorSchema, wire)).toString("base64") };

@@ -143,7 +143,7 @@ impl Operations {
                 (Kind::Call, Phase::Waiting) | (_, Phase::Running) => {}
                 // The function must get past this limit, to reach the operations that it has to compensate.
                 _ if pending.in_replay && stop == Stop::Cancelled => {
-                    self.end(cx, at, Outcome::Empty)
+                    self.end(cx, at, Outcome::Empty);
                 }
                 _ if pending.attempts > 0 => self.end(cx, at, Outcome::Uncertain(stop.error())),
                 _ => self.end(cx, at, Outcome::Rejected(stop.error())),
