@@ -224,7 +224,7 @@ async def a_result_keeps_what_its_json_lacks() -> None:
     @workflow
     async def exact(wf: Workflow, _: None) -> None:
         for index, value in enumerate([at, Path("a/b"), defaultdict(list, a=[1]), patches]):
-            result = await wf.step(str(index), lambda it: it, value)
+            result: Any = await wf.step(str(index), lambda it: it, value)
             assert repr(result) == repr(value)
         assert [one.model_fields_set for one in result] == [{"data"}, {"at"}]
 

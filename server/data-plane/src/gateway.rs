@@ -137,10 +137,8 @@ impl Gateway {
         (tick, wall): (Tick, Millis),
     ) -> Result<CheckedCall, CallError> {
         let Some(actor) = request.actor else {
-            return Err(CallError::new(
-                ErrorKind::InvalidArgument,
-                "the call does not specify an actor",
-            ));
+            let text = "the call does not specify an actor";
+            return Err(CallError::new(ErrorKind::InvalidArgument, text));
         };
         let target = convert::target_of(&actor).action(&request.action);
         let is_delayed = request.delay_ms > 0 || request.due_at_ms != 0;

@@ -121,7 +121,8 @@ impl<'a> Scheduler<'a> {
     }
 
     /// Finds the operations that the settled function waits for, and warns if it polls them in a changing order.
-    /// That order cannot be fixed: it depends on the number of polls, and the bodies of steps need polls that a replay lacks.
+    /// That order cannot be fixed: it depends on the number of polls, and the bodies of steps need polls that a replay
+    /// lacks.
     fn observe(&mut self) {
         let Execution { operations, function_name, .. } = self.execution;
         let mut trace = || operations.trace(|| self.poll_again());

@@ -32,7 +32,8 @@ pub enum ExecutionEvent {
 
 impl TurnHandle {
     /// Sends a request of a workflow function. The host sets `turn_id`, and the caller chooses a unique `index`.
-    /// For a step with `sends_updates`, the host also sets `nonce`, and sends `unstarted` if the turn ends before the response.
+    /// For a step with `sends_updates`, the host also sets `nonce`, and sends `unstarted` if the turn ends before the
+    /// response.
     ///
     /// Fails if the turn is over or the request is too large. A step's oversized result is sent as `invalid_result`.
     pub fn send_request(&self, mut request: WorkflowRequest) -> Result<()> {
