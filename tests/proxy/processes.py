@@ -76,10 +76,10 @@ def kill_tree(process):
 class Server:
     """A `callboard` command that prints its address when it has started."""
 
-    def __init__(self, *arguments, env=None, cwd=None):
+    def __init__(self, *arguments, env=None, cwd=None, program=CALLBOARD):
         self._log = tempfile.TemporaryFile()  # noqa: SIM115 - it lives as long as this object
         self.process = subprocess.Popen(
-            [CALLBOARD, "-o", "jsonl", *map(str, arguments)],
+            [program, "-o", "jsonl", *map(str, arguments)],
             env=os.environ | (env or {}),
             cwd=cwd,
             stdin=subprocess.DEVNULL,

@@ -25,7 +25,7 @@ def main() -> None:
     require_program(parser, CALLBOARD, "CALLBOARD")
     require_disk(parser)
     if not any(name in args.only for name, it in throughput.ROWS.items() if not it.path):
-        args.systems = ["callboard"]
+        args.systems = ["callboard", *{"callboard-baseline"}.intersection(args.systems)]
     if not args.isolated:
         for name in args.systems:
             SYSTEMS[name].install()

@@ -1,11 +1,12 @@
 """The workflow engines. Each starts with an empty store, and runs workflows on HTTP requests."""
 
+import os
 import sys
 from pathlib import Path
 from typing import ClassVar
 
 import restate_server
-from processes import ROOT, Node
+from processes import CALLBOARD, ROOT, Node
 from services import free_port, is_listening
 from testbed import LOOPBACK, Testbed, metric
 from tools import TOOLS, npm_install, output
@@ -45,10 +46,12 @@ class Callboard(System):
     label = "Callboard, SQLite"
     packages = TOOLS / "workflow-bench"
     path = "/v1/default/Five/{id}/run"
+    checkout = ROOT
+    program = Path(CALLBOARD)
 
     @classmethod
     def install(cls) -> None:
-        sdk = ROOT / "sdks/typescript"
+        sdk = cls.checkout / "sdks/typescript"
         output("node", sdk / "scripts/bootstrap.mjs")
         link = cls.packages / "node_modules/@callboard/sdk"
         link.parent.mkdir(parents=True, exist_ok=True)
@@ -60,7 +63,7 @@ class Callboard(System):
         return {}
 
     def start(self) -> None:
-        self.node = Node(self.folder / "data", env=self.start_store())
+        self.node = Node(self.folder / "data", env=self.start_store(), program=self.program)
 
         @self.push
         def stop(failure: object, *_: object) -> None:
@@ -74,6 +77,15 @@ class Callboard(System):
 
     def active_actors(self) -> float:
         return metric(self.node.started["adminAddress"], "callboard_actors_active")
+
+
+class Baseline(Callboard):
+    """The release build and the SDK of another checkout."""
+
+    label = "Callboard's baseline"
+    packages = TOOLS / "workflow-bench-baseline"
+    checkout = Path(os.environ.get("BASELINE", ROOT)).resolve()
+    program = checkout / "target/release/callboard"
 
 
 class CallboardOnPostgres(Callboard):
@@ -159,3 +171,5 @@ SYSTEMS: dict[str, type[System]] = {
     "dbos": Dbos,
     "temporal": Temporal,
 }
+if "BASELINE" in os.environ:
+    SYSTEMS["callboard-baseline"] = Baseline

@@ -10,7 +10,7 @@ from statistics import median
 
 from load import generate
 from report import row, spread
-from systems import SYSTEMS, Callboard, System
+from systems import SYSTEMS, Baseline, Callboard, System
 from usage import CpuMeter
 
 
@@ -58,7 +58,8 @@ def sample(system: System, spec: Row, args: argparse.Namespace) -> Sample:
 
 
 def sample_rows(kind: type[System], args: argparse.Namespace) -> dict[str, Sample]:
-    names = [it for it in ROWS if it in args.only and (kind is Callboard or not ROWS[it].path)]
+    has_all_rows = kind in (Callboard, Baseline)
+    names = [it for it in ROWS if it in args.only and (has_all_rows or not ROWS[it].path)]
     samples = {}
     if names:
         # Only one system runs at a time, so its background work cannot slow another.
@@ -88,7 +89,7 @@ def measure(args: argparse.Namespace) -> list[str]:
 
 
 def report(systems: dict[type[System], list[Sample]]) -> None:
-    ours = [kind for kind in systems if issubclass(kind, Callboard)]
+    ours = [kind for kind in systems if issubclass(kind, Callboard) and kind is not Baseline]
     for kind, samples in systems.items():
         row(f"  {kind.label}", spread([it.rate for it in samples], "runs/s", 1))
         p50 = median(it.p50_ms for it in samples)
