@@ -15,7 +15,6 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/anypb"
 
-	"callboard.invalid/callboard/internal/errorchain"
 	"callboard.invalid/callboard/pb/typev1"
 )
 
@@ -89,13 +88,8 @@ func (e *Error) Is(target error) bool {
 		target == context.DeadlineExceeded && e.Code == codes.DeadlineExceeded
 }
 
-// GRPCStatus makes [status.Code] work for the error. If a workflow's step has returned a gRPC error, it is that status.
-func (e *Error) GRPCStatus() *status.Status {
-	if own := errorchain.Status(e.cause); own != nil && e.Crashed {
-		return own
-	}
-	return status.New(e.Code, e.Error())
-}
+// GRPCStatus makes [status.Code] work for the error.
+func (e *Error) GRPCStatus() *status.Status { return status.New(e.Code, e.Error()) }
 
 // Reason returns the reason of the [Error] in err's chain, or "".
 func Reason(err error) string {

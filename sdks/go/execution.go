@@ -193,7 +193,9 @@ func describeFailure(err error) (_ *typev1.CallError, stack string) {
 		e = classify(err)
 	}
 	panicked, _ := errors.AsType[panicError](err)
-	return e.proto(), panicked.stack
+	failure := e.proto()
+	failure.Message = errorchain.RedactMessage(failure.Message, err)
+	return failure, panicked.stack
 }
 
 // encode never fails with an *Error, so that a value that cannot be sent blocks the run instead of failing it.
@@ -355,6 +357,7 @@ func (x *execution) reportIdle(answer *hostv1.WorkflowRequest) {
 		x.scheduler.Enqueue(func() {
 			x.mayMiss = x.turn.hasUpdates()
 			x.unread.report(x)
+			x.requests.watch.checkSuspension(&x.requests)
 			x.requests.post(answer)
 		})
 	})

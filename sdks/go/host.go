@@ -38,14 +38,15 @@ func Serve(config Config, types ...AnyType) error {
 
 // Host runs the turns of actor types for the nodes of a cluster.
 type Host struct {
-	config     Config
-	dialer     *dialer
-	registry   *registry
-	attempts   *attempts.Registry
-	instanceID string
-	ready      chan struct{}
-	tasks      sync.WaitGroup
-	limit      strictLimit
+	config      Config
+	dialer      *dialer
+	registry    *registry
+	attempts    *attempts.Registry
+	instanceID  string
+	ready       chan struct{}
+	tasks       sync.WaitGroup
+	limit       strictLimit
+	onlyReports bool // its sessions have no credits
 
 	mu            sync.Mutex
 	running       context.Context // nil before Run
@@ -84,7 +85,8 @@ func NewHost(config Config, types ...AnyType) (*Host, error) {
 }
 
 // Run serves turns until ctx ends, and reconnects as needed. It then finishes the running turns and steps within the
-// drain timeout, and returns nil. Actions see the values of ctx, but not its cancellation.
+// drain timeout, and returns nil. Actions see the values of ctx, but not its cancellation. A step that outlives the
+// drain is aborted, and is reported in the background until it ends.
 //
 // Run returns an error if a node rejects the host before any node has accepted it. A host runs only once.
 func (h *Host) Run(ctx context.Context) error {
@@ -105,7 +107,6 @@ func (h *Host) Run(ctx context.Context) error {
 		return errors.New("the host has already run; create another with NewHost")
 	}
 	<-ctx.Done()
-	defer h.attempts.Close()
 	defer time.AfterFunc(h.config.DrainTimeout, expire).Stop()
 	select {
 	case <-h.attempts.Empty():
@@ -113,7 +114,26 @@ func (h *Host) Run(ctx context.Context) error {
 	}
 	h.update(disconnect)
 	h.tasks.Wait()
+	if remaining := h.attempts.Close(); len(remaining) > 0 {
+		go h.keepReporting(remaining)
+	}
 	return h.rejection
+}
+
+// keepReporting opens sessions for the steps that outlive the drain, so that their compensations follow their effects.
+// The drain has closed the earlier sessions, which makes the nodes retry their turns.
+func (h *Host) keepReporting(remaining []*attempts.Attempt) {
+	connecting, disconnect := context.WithCancel(context.Background())
+	reporter := &Host{
+		config: h.config, dialer: h.dialer, registry: h.registry, attempts: h.attempts, instanceID: h.instanceID,
+		running: h.running, connecting: connecting, drainPeriod: context.Background(), accepted: true, onlyReports: true,
+		view: discovery.New(h.dialer.addresses, h.config.Sidecar), links: map[string]*link{},
+	}
+	reporter.update(func() {})
+	for _, attempt := range remaining {
+		attempt.Wait()
+	}
+	reporter.update(disconnect)
 }
 
 // Ready returns a channel that is closed when the first node has accepted the types.

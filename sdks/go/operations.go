@@ -10,7 +10,6 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"callboard.invalid/callboard/internal/branches"
-	"callboard.invalid/callboard/internal/goroutines"
 	"callboard.invalid/callboard/pb/hostv1"
 )
 
@@ -48,9 +47,9 @@ type requestTable struct {
 	scheduler *branches.Scheduler
 	index     uint32
 	handlers  map[uint32]func(*hostv1.WorkflowResponse)
-	awaited   map[uint32]*operation    // by the index of their first request
-	contexts  map[<-chan struct{}]int  // how many of those operations each context has yet to cancel
-	watched   map[<-chan struct{}]bool // all contexts that the function has used
+	awaited   map[uint32]*operation   // by the index of their first request
+	contexts  map[<-chan struct{}]int // how many of those operations each context has yet to cancel
+	watch     contextWatch
 	noticed   map[string]bool
 	losers    loserTable
 }
@@ -77,6 +76,9 @@ func (q *requestTable) post(r *hostv1.WorkflowRequest) { _ = q.send(r, nil) }
 // await waits for an operation that was just sent. It returns false if the execution has ended.
 func (q *requestTable) await(t *branches.Thread, o *operation) bool {
 	put(&q.awaited, o.request.Index, o)
+	if len(q.awaited) > 1 {
+		q.watch.lastConcurrent = o.request.Index
+	}
 	if o.ctx != nil {
 		done := o.ctx.Done()
 		put(&q.contexts, done, q.contexts[done]+1)
@@ -87,26 +89,6 @@ func (q *requestTable) await(t *branches.Thread, o *operation) bool {
 		}()
 	}
 	return q.scheduler.Await(t, &o.ended) && q.turn.Err() == nil
-}
-
-// watch stops the operations of a context when it is cancelled, and warns unless the function has cancelled it.
-func (q *requestTable) watch(ctx context.Context) {
-	if ctx.Done() == nil || ctx.Err() != nil || q.watched[ctx.Done()] {
-		return
-	}
-	put(&q.watched, ctx.Done(), true)
-	place := goroutines.Caller()
-	stop := context.AfterFunc(ctx, func() {
-		canceller := goroutines.Parent()
-		q.scheduler.Lock()
-		defer q.scheduler.Unlock()
-		if !q.scheduler.Knows(canceller) {
-			q.Notice(branches.ForeignWait, "the context at "+place+" was cancelled by an event that a replay cannot repeat, "+
-				"such as time.AfterFunc"+branches.Remedy, false)
-		}
-		q.Settled()
-	})
-	context.AfterFunc(q.turn.Context, func() { stop() })
 }
 
 // checkHandle warns about an operation of a race's loser that the node does not stop, because it is outside the branch's

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -137,6 +136,19 @@ func TestAfterFuncIsReported(t *testing.T) {
 				return "", step.Err()
 			})
 		},
+		"FOREIGN_WAIT no branch can cancel the context at races_test.go": func(wf *workflow, _ string) (string, error) {
+			ctx, cancel := context.WithCancel(context.Background())
+			defer cancel()
+			defer time.AfterFunc(day, cancel).Stop()
+			return bid.Wait(wf.WithContext(ctx))
+		},
+		"[]": func(wf *workflow, _ string) (string, error) {
+			ctx, cancel := context.WithCancel(context.Background())
+			defer cancel()
+			wf = wf.WithContext(ctx)
+			_, err := callboard.All(callboard.Go(wf, bid.Wait), callboard.Go(wf, func(wf *workflow) (string, error) { return echo(wf, "step", "") }))
+			return "", err
+		},
 		"a receive from a channel at races_test.go": func(wf *workflow, _ string) (string, error) {
 			ended := make(chan error, 2)
 			defer time.AfterFunc(day, func() { ended <- nil }).Stop()
@@ -154,32 +166,19 @@ func TestAfterFuncIsReported(t *testing.T) {
 	}
 }
 
-func TestAShortTimerNeverChangesAReplaySilently(t *testing.T) {
-	var firstWinners sync.Map
-	node := callboardtest.StartWith(t, alwaysReplay, onboard.Define(func(wf *workflow, _ string) (string, error) {
-		timeout, err := time.ParseDuration(wf.ID())
-		ended := make(chan string, 1)
+func TestATimerThatCompetesWithAStepWarnsEvenIfItLoses(t *testing.T) {
+	node := startRun(t, callboardtest.Options{}, func(wf *workflow, _ string) (string, error) {
+		ended := make(chan none)
 		branch := callboard.Go(wf, func(wf *workflow) (string, error) {
-			value, err := echo(wf, "step", "step")
-			ended <- value
-			return value, err
+			defer close(ended)
+			return echo(wf, "step", "step")
 		})
-		winner := "timer"
 		select {
-		case winner = <-ended:
-		case <-time.After(timeout):
+		case <-ended:
+		case <-time.After(day):
 		}
-		if _, failure := branch.Wait(); failure != nil {
-			return "", failure
-		}
-		first, _ := firstWinners.LoadOrStore(wf.ID(), winner)
-		return fmt.Sprint(first == winner), errors.Join(err, wf.Sleep("last", time.Millisecond))
-	}))
-	for _, id := range []string{"1ms", "4ms", "8ms", "16ms"} {
-		if isSame, _ := onboard.Run(t.Context(), node.Client, id, ""); isSame != "true" {
-			status, err := onboard.Status.Call(t.Context(), node.Client, id, none{})
-			ok(t, err)
-			equal(t, len(status.Warnings) > 0, true)
-		}
-	}
+		return branch.Wait()
+	})
+	equal(t, runResult(t, node), "step")
+	failsWith(t, warnings(t, node), "select at races_test.go")
 }

@@ -187,10 +187,19 @@ func TestCodeThatCannotBeReplayedBlocksTheRun(t *testing.T) {
 }
 
 func TestANativeSleepOnlyWarns(t *testing.T) {
+	var isReported atomic.Bool
 	node := startRun(t, callboardtest.Options{}, func(wf *workflow, _ string) (string, error) {
-		time.Sleep(time.Second)
+		for !isReported.Load() {
+			time.Sleep(time.Second)
+		}
 		return echo(wf, "step", "done")
 	})
+	for range time.Tick(20 * time.Millisecond) { // the node itself warns after 30 s
+		if warnings(t, node).Error() != "[]" {
+			break
+		}
+	}
+	isReported.Store(true)
 	equal(t, runResult(t, node), "done")
 	failsWith(t, warnings(t, node), "FOREIGN_WAIT time.Sleep at replay_test.go:")
 }

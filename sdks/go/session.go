@@ -60,7 +60,7 @@ func (s *session) setCredits(turns uint32) {
 	if s.strict {
 		turns = uint32(s.host.config.TurnsMax)
 	}
-	if s.credits != turns {
+	if s.credits != turns && !s.host.onlyReports {
 		s.credits = turns
 		s.send(&hostv1.HostFrame{Frame: &hostv1.HostFrame_Credit{Credit: &hostv1.Credit{Turns: turns}}})
 	}
@@ -193,6 +193,9 @@ func (s *session) register(ctx context.Context, welcome *hostv1.Welcome) error {
 		writer: s.writer, limits: welcome.Limits, nodeMinor: welcome.ProtocolMinor, attempts: s.host.attempts,
 	}
 	go s.executor.enforceTimeouts(ctx)
+	if s.host.onlyReports { // a turn could otherwise arrive between Register and Drain
+		s.send(&hostv1.HostFrame{Frame: &hostv1.HostFrame_Credit{Credit: &hostv1.Credit{Turns: 0}}})
+	}
 	if err := s.executor.send(&hostv1.HostFrame{Frame: &hostv1.HostFrame_Register{Register: s.host.registry.frame}}); err != nil {
 		return fmt.Errorf("%w: its types cannot be sent: %w", errRejected, err)
 	}

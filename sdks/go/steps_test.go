@@ -9,9 +9,12 @@ import (
 	"log/slog"
 	"math/big"
 	"net"
+	"net/http"
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -77,6 +80,21 @@ type lazyError struct{ text func() string }
 
 func (e lazyError) Error() string { return e.text() }
 
+type retryError struct{ Retry func() }
+
+func (retryError) Error() string { return "try again" }
+
+type apiError struct {
+	Status  int
+	APIKey  string
+	Header  http.Header
+	Request *http.Request
+	Details map[string]string
+	Cause   error
+}
+
+func (apiError) Error() string { return "refused" }
+
 func extract[T error](err error) T {
 	own, _ := errors.AsType[T](err)
 	return own
@@ -95,7 +113,9 @@ func TestAStoredErrorAnswersLikeTheOriginalOrWarns(t *testing.T) {
 		"timeout":   {err: late, check: func(e error) any { return extract[net.Error](e).Timeout() && extract[*url.Error](e).Timeout() }},
 		"address":   {err: late, check: func(e error) any { return extract[*net.OpError](e) }},
 		"notNet":    {err: errGone, check: func(e error) any { return extract[net.Error](e) }},
-		"grpc":      {err: status.Error(codes.NotFound, "x"), check: func(e error) any { return status.Code(e) }},
+		"dropped":   {retryError{func() {}}, func(e error) any { return errors.As(e, new(retryError)) }, true},
+		"token":     {apiError{APIKey: "k"}, func(e error) any { return errors.As(e, new(apiError)) }, true},
+		"header":    {err: apiError{Status: 429, Header: http.Header{"A": {"b"}}, Request: new(http.Request)}, check: func(e error) any { return extract[apiError](e).Status }},
 		"list":      {err: errorList{errGone, httpError{410}}, check: func(e error) any { return extract[httpError](extract[errorList](e)[1]) }},
 		"json":      {err: json.Unmarshal([]byte(`""`), new(int)), check: func(e error) any { return extract[*json.UnmarshalTypeError](e) }},
 		"sameType":  {err: httpError{410}, check: func(e error) any { return errors.Is(e, httpError{}) && !errors.Is(e, callboard.ErrSuspended) }},
@@ -125,6 +145,55 @@ func TestAStoredErrorAnswersLikeTheOriginalOrWarns(t *testing.T) {
 	}
 }
 
+// inspectFailure returns what a function reads from the error of a step.
+func inspectFailure(t *testing.T, failure error, inspect func(error) string) string {
+	return runResult(t, startRun(t, alwaysReplay, func(wf *workflow, _ string) (string, error) {
+		_, err := callboard.StepWith(wf, "fail", singleAttempt, func(*stepContext) (string, error) { return "", failure })
+		if errors.Is(err, callboard.ErrSuspended) {
+			return "", err
+		}
+		return inspect(err), nil
+	}))
+}
+
+func TestOnlyTheCauseOfAStepsErrorHasItsGRPCCode(t *testing.T) {
+	equal(t, inspectFailure(t, fmt.Errorf("load: %w", status.Error(codes.NotFound, "x")), func(err error) string {
+		return fmt.Sprint(status.Code(err), status.Code(errors.Unwrap(err)))
+	}), "Internal NotFound")
+}
+
+func TestAStoredErrorHasNoCredentials(t *testing.T) {
+	failure := &url.Error{Op: "Get", URL: "https://hunter2@shop.invalid/pay?appid=hunter2", Err: apiError{
+		Status: 401, APIKey: "hunter2", Header: http.Header{"X-Own": {"hunter2"}}, Cause: errors.New("host=db password=hunter2"),
+		Details: map[string]string{"access_token": "hunter2", "source": "postgres://ada:hunter2@db/shop", "next": "/pay?id=7"},
+	}}
+	seen := inspectFailure(t, failure, func(err error) string {
+		own := extract[apiError](err)
+		return fmt.Sprintln(err, errors.Unwrap(err), extract[*url.Error](err).URL, own.APIKey, own.Header, own.Cause, own.Details, own.Status)
+	})
+	equal(t, strings.ReplaceAll(seen, "hunter2", ""), seen)
+	failsWith(t, errors.New(seen), "next:/pay?id=7 source:postgres://REDACTED@db/shop] 401")
+}
+
+func TestTimesWithLocationsAreStoredAsPlainJSON(t *testing.T) {
+	berlin, err := time.LoadLocation("Europe/Berlin")
+	ok(t, err)
+	node := startRun(t, callboardtest.Options{}, func(wf *workflow, _ string) (string, error) {
+		_, _ = callboard.Step(wf, "times", func(*stepContext) ([]time.Time, error) {
+			return slices.Repeat([]time.Time{time.Date(2027, 3, 1, 9, 0, 0, 0, berlin)}, 500), nil
+		})
+		return nap(wf)
+	})
+	node.Settle()
+	node.Deploy(onboard.Define(func(wf *workflow, _ string) (string, error) {
+		stored, _ := callboard.Step(wf, "times", func(*stepContext) (*callboard.Payload, error) { return nil, nil })
+		times, err := callboard.Decode[[500]time.Time](stored) // as release 0.2.0 reads a result
+		return times[499].Format(time.RFC3339), errors.Join(err, wf.Sleep("nap", day))
+	}))
+	node.Advance(2 * day)
+	equal(t, runResult(t, node), "2027-03-01T09:00:00+01:00")
+}
+
 type ownDecoder struct{ At time.Time }
 
 func (d *ownDecoder) UnmarshalJSON(data []byte) error {
@@ -136,11 +205,12 @@ func TestAResultKeepsItsLocation(t *testing.T) {
 	ok(t, err)
 	winter := time.Date(2027, 3, 1, 9, 0, 0, 0, berlin)
 	node := startRun(t, alwaysReplay, func(wf *workflow, _ string) (string, error) {
-		times, timesErr := echo(wf, "times", [2]time.Time{winter.UTC(), winter})
+		times, timesErr := echo(wf, "times", [3]time.Time{winter, winter.UTC(), winter})
+		many, manyErr := echo(wf, "many", [1000]time.Time(slices.Repeat([]time.Time{winter}, 1000)))
 		own, ownErr := echo(wf, "own", ownDecoder{winter})
-		return fmt.Sprint(times[1].AddDate(0, 1, 0), own.At.Equal(winter)), errors.Join(timesErr, ownErr)
+		return fmt.Sprint(times[2].AddDate(0, 1, 0), own.At.Equal(winter), many[999].Location()), errors.Join(timesErr, manyErr, ownErr)
 	})
-	equal(t, runResult(t, node), "2027-04-01 09:00:00 +0200 CEST true")
+	equal(t, runResult(t, node), "2027-04-01 09:00:00 +0200 CEST true Europe/Berlin")
 }
 
 func TestAStepHasTheDeadlineOfItsTimeout(t *testing.T) {
@@ -166,8 +236,8 @@ func TestAContextPassesItsValuesWithoutAWarning(t *testing.T) {
 	node := startRun(t, callboardtest.Options{}, func(wf *workflow, _ string) (string, error) {
 		ctx, cancel := context.WithCancel(context.WithValue(context.Background(), tenant{}, "acme"))
 		defer cancel()
-		wf = wf.WithContext(ctx)
 		_, err := bid.Wait(wf)
+		wf = wf.WithContext(ctx)
 		undoable := callboard.StepOptions[string]{Undo: func(ctx *stepContext, result *string) error {
 			seen <- fmt.Sprint(*result, " ", ctx.Value(tenant{}))
 			return nil

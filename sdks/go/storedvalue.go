@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -19,6 +20,10 @@ const (
 	// unhashedBytesMax is the size above which a step's argument is sent as a hash.
 	unhashedBytesMax = 4 << 10
 	jsonNull         = "null"
+	// zonesParameter puts the locations of times into the content type, where release 0.2.0 ignores them.
+	zonesParameter = "; zones="
+	// contentTypeBytesMax is the node's limit. It holds the locations of about 600 times.
+	contentTypeBytesMax = 4 << 10
 )
 
 // encodeStored encodes a step's result, a checkpoint or a custom status. Unlike encode, it keeps nil messages, and
@@ -52,7 +57,11 @@ func decodeStored[T any](root string, payload *Payload) (value T, err error) {
 		}
 	default:
 		if media == mediaJSON {
-			err = exactjson.UnmarshalWithMessages(root, payload.Data, &value)
+			_, zones, _ := strings.Cut(payload.ContentType, zonesParameter)
+			data, err := exactjson.InsertZones(payload.Data, strings.Trim(zones, `"`))
+			if err == nil {
+				err = exactjson.UnmarshalWithMessages(root, data, &value)
+			}
 			return value, err
 		}
 	}
@@ -74,9 +83,16 @@ func encodeArgument(argument any) (*Payload, error) {
 
 // keepZones adds the locations of times to a payload of encodeStored that only the workflow's own code reads.
 func keepZones(payload *Payload, value any, reader reflect.Type, bytesMax uint32) {
-	if _, isRaw := value.(*Payload); !isRaw && payload.ContentType == mediaJSON {
-		if data := exactjson.AddZones(payload.Data, value, reader); checkSize("value", len(data), bytesMax) == nil {
-			payload.Data = data
-		}
+	if _, isRaw := value.(*Payload); isRaw || payload.ContentType != mediaJSON {
+		return
+	}
+	zones := exactjson.Zones(payload.Data, value, reader)
+	if zones == "" {
+		return
+	}
+	if contentType := mediaJSON + zonesParameter + `"` + zones + `"`; len(contentType) <= contentTypeBytesMax {
+		payload.ContentType = contentType
+	} else if data, err := exactjson.InsertZones(payload.Data, zones); err == nil && checkSize("value", len(data), bytesMax) == nil {
+		payload.Data = data // release 0.2.0 rejects this form, and blocks the run
 	}
 }

@@ -44,7 +44,7 @@ func (wf *Workflow) Shielded() *Workflow {
 // Steps and their compensations receive the values of ctx.
 func (wf *Workflow) WithContext(ctx context.Context) *Workflow {
 	if x := wf.execution; ctx != nil {
-		x.locked(func() { x.requests.watch(ctx) })
+		x.locked(func() { x.requests.watch.add(ctx, &x.requests) })
 	}
 	bound := *wf
 	bound.ctx = ctx

@@ -15,6 +15,8 @@ const (
 	updateInterval = time.Second
 	// unconfirmedMax is how long an attempt continues without reaching its run.
 	unconfirmedMax = time.Hour
+	// closedUnconfirmedMax replaces it in a stopped host, once the body has ended without a result.
+	closedUnconfirmedMax = 30 * time.Second
 	// checkpointTimeout is how long the report of a failure waits for the confirmation of the last checkpoint.
 	checkpointTimeout = 2 * time.Second
 	// abortedHoldMax is how long a drain waits for a body that ignores its abort.
@@ -51,9 +53,13 @@ func (r *Registry) Add(turn context.Context, identity *hostv1.StepUpdate) *Attem
 	}
 	a.listed, a.Remove = context.WithCancel(context.WithoutCancel(turn))
 	a.Context, a.Abort = context.WithCancel(a.listed)
+	r.list(a)
 	go a.sendUpdates(turn.Done(), r.Hold())
 	return a
 }
+
+// Wait returns when an attempt from [Registry.Close] sends no more updates.
+func (a *Attempt) Wait() { <-a.listed.Done() }
 
 // SetCheckpoint replaces the checkpoint of the next update.
 func (a *Attempt) SetCheckpoint(checkpoint *typev1.Payload) {
@@ -67,7 +73,8 @@ func (a *Attempt) SetCheckpoint(checkpoint *typev1.Payload) {
 
 // End records the outcome of the body. After a failure, it first waits until the next attempt would get the checkpoint.
 func (a *Attempt) End(report *hostv1.StepReport) {
-	if report.GetError().GetCrashed() && a.Context.Err() != nil {
+	// An error that the host's shutdown has caused must not fail the step.
+	if e := report.GetError(); e.GetCrashed() && a.Context.Err() != nil || e != nil && a.registry.lifetime.Err() != nil {
 		report = new(hostv1.StepReport)
 	}
 	a.mu.Lock()
@@ -94,13 +101,12 @@ func (a *Attempt) UpdateNow() {
 
 func (a *Attempt) sendUpdates(turnEnded <-chan struct{}, release func()) {
 	defer release()
+	defer a.registry.unlist(a)
 	ticker := time.NewTicker(updateInterval)
 	defer ticker.Stop()
 	for unaborted := time.Now(); ; {
 		select {
 		case <-a.listed.Done():
-		case <-a.registry.lifetime.Done():
-			a.Remove()
 		case <-turnEnded:
 			turnEnded = nil
 		case <-a.registry.nextSession():
@@ -140,7 +146,11 @@ func (a *Attempt) update() {
 			close(a.stored)
 		}
 	}
-	if result.GetDone() || time.Since(a.confirmedAt) > unconfirmedMax {
+	limit := unconfirmedMax
+	if a.registry.lifetime.Err() != nil && a.report != nil && a.report.GetValue() == nil {
+		limit = closedUnconfirmedMax
+	}
+	if result.GetDone() || time.Since(a.confirmedAt) > limit {
 		a.Remove()
 	} else if result.GetStop() {
 		a.Abort()

@@ -3,6 +3,7 @@ package attempts
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -26,14 +27,14 @@ type session struct {
 // Registry has the sessions over which a host sends updates, and counts the work that a drain waits for.
 type Registry struct {
 	lifetime context.Context
-	// Close aborts all attempts.
-	Close context.CancelFunc
+	abort    context.CancelFunc
 
 	mu         sync.Mutex
 	sessions   []*session    // the first is preferred
 	registered chan struct{} // closed and replaced when a session is added
 	lastID     uint64
 	results    map[uint64]chan *hostv1.StepUpdateResult
+	attempts   map[*Attempt]bool
 	holds      int
 	empty      chan struct{} // closed while holds is 0
 }
@@ -41,9 +42,33 @@ type Registry struct {
 // NewRegistry returns an empty registry.
 func NewRegistry() *Registry {
 	r := &Registry{registered: make(chan struct{}), empty: make(chan struct{}), results: map[uint64]chan *hostv1.StepUpdateResult{}}
-	r.lifetime, r.Close = context.WithCancel(context.Background())
+	r.lifetime, r.abort = context.WithCancel(context.Background())
+	r.attempts = map[*Attempt]bool{}
 	close(r.empty)
 	return r
+}
+
+// Close aborts all attempts, and returns them. They send updates until their runs know that they have ended.
+func (r *Registry) Close() []*Attempt {
+	r.abort()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for a := range r.attempts {
+		a.Abort()
+	}
+	return slices.Collect(maps.Keys(r.attempts))
+}
+
+func (r *Registry) list(a *Attempt) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.attempts[a] = true
+}
+
+func (r *Registry) unlist(a *Attempt) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	delete(r.attempts, a)
 }
 
 // AddSession uses a registered session until ctx ends.

@@ -44,6 +44,14 @@ type storedNetError struct{ stored }
 func (s storedNetError) Timeout() bool   { return s.link().Timeout }
 func (s storedNetError) Temporary() bool { return s.link().Temporary }
 
+// storedStatusError replaces an error that has a gRPC status.
+type storedStatusError struct {
+	stored
+	status *status.Status
+}
+
+func (s storedStatusError) GRPCStatus() *status.Status { return s.status }
+
 // Decode returns the cause for the owner's error, or nil if the text is not from Encode.
 func Decode(text string, owner Owner) error {
 	t := &tree{Owner: owner}
@@ -53,18 +61,6 @@ func Decode(text string, owner Owner) error {
 	for _, s := range (stored{t, 0}).chain(nil) {
 		if !s.link().IsOuter {
 			return s
-		}
-	}
-	return nil
-}
-
-// Status returns the gRPC status in a result of Decode, or nil.
-func Status(cause error) *status.Status {
-	if root, ok := cause.(stored); ok {
-		for _, s := range root.chain(nil) {
-			if found := new(statuspb.Status); proto.Unmarshal(s.link().Status, found) == nil && found.Code != 0 {
-				return status.FromProto(found)
-			}
 		}
 	}
 	return nil
@@ -146,6 +142,7 @@ func (l link) fits(t reflect.Type) bool {
 func (s stored) replacement() error {
 	l := s.link()
 	var errno syscall.Errno
+	var own statuspb.Status
 	switch at := slices.IndexFunc(sentinels, l.describes); {
 	case l.IsOuter:
 		return s.tree.Outer
@@ -153,6 +150,8 @@ func (s stored) replacement() error {
 		return sentinels[at]
 	case json.Unmarshal(l.Fields[""], &errno) == nil && l.describes(errno):
 		return errno
+	case proto.Unmarshal(l.Status, &own) == nil && own.Code != 0:
+		return storedStatusError{s, status.FromProto(&own)}
 	case slices.Contains(l.Methods, "Timeout") || slices.Contains(l.Methods, "Temporary"):
 		return storedNetError{s}
 	}
@@ -182,13 +181,15 @@ func (s stored) construct(variable reflect.Value, parents []int) bool {
 		if causes := l.Causes[name]; len(causes) > 0 {
 			hasCauses = s.tree.setCauses(field, causes, append(parents, s.at)) && hasCauses
 		} else if data := l.Fields[name]; data != nil {
-			hasFields = decodeField(data, field) == nil && hasFields
+			isExact := decodeField(data, field) == nil && (!isRedacted(data) || l.isFrom("net/url"))
+			hasFields = hasFields && (isExact || transportField.MatchString(name))
 		}
 	}
 	own, _ := value.Interface().(error)
 	isUsable := hasText(own)
-	if !isUsable || !hasCauses || !hasFields && !l.describes(own) {
-		s.tree.Warn(fmt.Sprintf("the stored %s lacks fields that the journal cannot hold; inspect the error inside the step", l.Type))
+	if !isUsable || !hasCauses || !hasFields {
+		s.tree.Warn(fmt.Sprintf("the stored %s lacks fields that are credentials, or that the journal cannot hold; inspect the "+
+			"error inside the step, or tag those fields `json:\"-\"`", l.Type))
 	}
 	if isUsable {
 		variable.Set(value)

@@ -3,6 +3,7 @@ package errorchain
 import (
 	"encoding/json"
 	"errors"
+	"net/url"
 	"reflect"
 	"slices"
 
@@ -25,7 +26,7 @@ type encoder struct {
 }
 
 // Encode describes the errors in err's tree. The first one of the type Outer is stored elsewhere. It omits the fields that
-// JSON cannot hold, and the errors that exceed the size limit.
+// JSON cannot hold, and the errors that exceed the size limit. It redacts credentials.
 func Encode[Outer error](err error) string {
 	e := encoder{errors: []error{err}}
 	if outer, found := errors.AsType[Outer](err); found {
@@ -98,6 +99,9 @@ func (e *encoder) renumber(s stored) link {
 }
 
 func (e *encoder) addFields(l *link, err error) {
+	if request, ok := err.(*url.Error); ok {
+		err = &url.Error{Op: request.Op, URL: redactQuery(request.URL), Err: request.Err}
+	}
 	l.Fields, l.Causes = map[string]json.RawMessage{}, map[string][]int{}
 	value := reflect.New(reflect.TypeOf(err)).Elem()
 	value.Set(reflect.ValueOf(err))
@@ -110,7 +114,11 @@ func (e *encoder) addFields(l *link, err error) {
 			continue
 		}
 		isList := field.Kind() == reflect.Slice && field.Type().Elem().Implements(errorType)
-		switch data, err := encodeField(field); {
+		data, err := encodeField(field)
+		if err == nil {
+			data, err = redactField(name, data)
+		}
+		switch {
 		case isList && (err != nil || field.Type().Elem().Kind() == reflect.Interface):
 			causes := make([]error, field.Len())
 			for i := range causes {
@@ -119,7 +127,7 @@ func (e *encoder) addFields(l *link, err error) {
 			l.Causes[name], l.Incomplete = e.refer(causes...), l.Incomplete || len(causes) > linksMax
 		case err == nil && len(data) <= fieldBytesMax:
 			l.Fields[name] = data
-		default:
+		case !transportField.MatchString(name):
 			l.Incomplete = true
 		}
 	}
@@ -140,7 +148,9 @@ func addAnswers(l *link, err error) {
 	if own, ok := err.(interface{ Temporary() bool }); ok {
 		l.Temporary = own.Temporary()
 	}
-	if own, ok := err.(interface{ GRPCStatus() *status.Status }); ok {
-		l.Status, _ = proto.Marshal(own.GRPCStatus().Proto()) // an invalid status is omitted
+	if own, ok := err.(interface{ GRPCStatus() *status.Status }); ok && own.GRPCStatus() != nil {
+		copied := own.GRPCStatus().Proto()
+		copied.Message = redactText(copied.Message)
+		l.Status, _ = proto.Marshal(copied) // an invalid status is omitted
 	}
 }

@@ -46,7 +46,7 @@ type link struct {
 const absent = -1
 
 func textOf(err error) string {
-	text := fmt.Sprint(err) // survives the method of a nil pointer
+	text := redactText(fmt.Sprint(err)) // survives the method of a nil pointer
 	return strings.ToValidUTF8(text[:min(len(text), textBytesMax)], "")
 }
 

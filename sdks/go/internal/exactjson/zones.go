@@ -4,8 +4,13 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"maps"
+	"net/url"
 	"reflect"
 	"regexp"
+	"slices"
+	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -24,22 +29,64 @@ var zoneOptions = json.JoinOptions(messageOptions,
 	json.WithMarshalers(json.JoinMarshalers(json.MarshalToFunc(writeZoned), json.MarshalToFunc(writeMessage), scalarMarshalers)),
 )
 
-// AddZones adds the names of locations to the output of MarshalWithMessages, as in
-// "2027-03-01T09:00:00+01:00[Europe/Berlin]". It returns plain if the reader's type does not understand them, for example
-// because it has its own UnmarshalJSON.
-func AddZones(plain []byte, value any, reader reflect.Type) []byte {
+// Zones lists the locations of the times in plain, which is the output of MarshalWithMessages. Each has the offsets at
+// which its times end, as in "Europe%2FBerlin=27.55". The list is empty if the reader's type would not understand the
+// output of InsertZones, for example because it has its own UnmarshalJSON.
+func Zones(plain []byte, value any, reader reflect.Type) string {
 	if !timeOfDay.Match(plain) {
-		return plain
+		return ""
 	}
 	zoned, err := json.Marshal(value, zoneOptions)
 	decoded := reflect.New(reader).Interface()
 	if err != nil || bytes.Equal(zoned, plain) || json.Unmarshal(zoned, decoded, messageOptions) != nil {
-		return plain
+		return ""
 	}
 	if again, err := json.Marshal(decoded, messageOptions); err != nil || !bytes.Equal(again, plain) {
-		return plain
+		return ""
 	}
-	return zoned
+	return listInsertions(plain, zoned)
+}
+
+func listInsertions(plain, zoned []byte) string {
+	zones := url.Values{}
+	for at, expected := range plain {
+		if expected == '"' && bytes.HasPrefix(zoned, []byte("[")) {
+			var name []byte
+			name, zoned, _ = bytes.Cut(zoned[1:], []byte("]"))
+			zones.Add(string(name), strconv.Itoa(at))
+		}
+		if len(zoned) == 0 || zoned[0] != expected {
+			return ""
+		}
+		zoned = zoned[1:]
+	}
+	for name, offsets := range zones {
+		zones.Set(name, strings.Join(offsets, "."))
+	}
+	return zones.Encode()
+}
+
+// InsertZones applies the output of Zones for UnmarshalWithMessages, as in "2027-03-01T09:00:00+01:00[Europe/Berlin]".
+func InsertZones(plain []byte, list string) (zoned []byte, err error) {
+	zones, err := url.ParseQuery(list)
+	if err != nil || len(zones) == 0 {
+		return plain, err
+	}
+	names := map[int]string{}
+	for name := range zones {
+		for offset := range strings.SplitSeq(zones.Get(name), ".") {
+			at, err := strconv.Atoi(offset)
+			if err != nil || at < 0 || at >= len(plain) || plain[at] != '"' {
+				return nil, fmt.Errorf("the location %s has the offset %q, at which no time ends", name, offset)
+			}
+			names[at] = name
+		}
+	}
+	copied := 0
+	for _, at := range slices.Sorted(maps.Keys(names)) {
+		zoned, copied = fmt.Appendf(zoned, "%s[%s]", plain[copied:at], names[at]), at
+	}
+	return append(zoned, plain[copied:]...), nil
 }
 
 func loadLocation(name string) (*time.Location, error) {
