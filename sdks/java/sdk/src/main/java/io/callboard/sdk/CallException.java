@@ -1,6 +1,7 @@
 package io.callboard.sdk;
 
 import com.google.protobuf.Any;
+import io.callboard.sdk.internal.IncompleteErrors;
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
@@ -154,6 +155,12 @@ public class CallException extends RuntimeException {
    */
   public boolean crashed() {
     return false;
+  }
+
+  @Override
+  public Throwable getCause() {
+    IncompleteErrors.onCauseRead(this);
+    return super.getCause();
   }
 
   /** Returns the code, reason and message. */

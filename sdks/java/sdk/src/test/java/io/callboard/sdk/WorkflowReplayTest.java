@@ -203,20 +203,27 @@ class WorkflowReplayTest {
   }
 
   @Test
-  void nativeTimersAreReportedByName() {
+  void nativeTimersAreReportedByName() throws InterruptedException {
+    CompletableFuture<Void> reported = new CompletableFuture<>();
     var sleeper = start(false, (wf, construct) -> {
       var payment = wf.async(() -> wf.signal(PAID));
       try {
         switch (construct) {
           case "get" -> payment.get(2, TimeUnit.SECONDS);
           case "orTimeout" -> payment.orTimeout(2, TimeUnit.SECONDS).get();
-          default -> Thread.sleep(1_000);
+          default -> {
+            while (!reported.isDone()) {
+              Thread.sleep(1_000);
+            }
+          }
         }
       } catch (TimeoutException | ExecutionException e) {
         wf.step("escalate", step -> {});
       }
       return "done";
     });
+    RealNode.until(() -> sleeper.status().warnings(), warnings -> !warnings.isEmpty());
+    reported.complete(null);
     assertEquals("done", sleeper.result());
     assertContains("Thread.sleep at WorkflowReplayTest.java:", sleeper.status().warnings());
     for (String construct : List.of("get", "orTimeout")) {
@@ -284,6 +291,7 @@ class WorkflowReplayTest {
       }
     }).toList().toString());
     assertEquals(originals.stream().map(WorkflowReplayTest::details).toList().toString(), run.result());
+    assertEquals(List.of(), run.status().warnings());
   }
 
   @Test

@@ -37,6 +37,7 @@ final class AttemptRegistry {
   private final Set<Object> holders = new HashSet<>();
   private final Map<Long, Sent> unanswered = new HashMap<>();
   private Runnable onEmpty;
+  private boolean closed;
   private long lastId;
 
   AttemptRegistry(IoLoop loop) {
@@ -49,7 +50,9 @@ final class AttemptRegistry {
   }
 
   void remove(RunningAttempt attempt) {
-    attempts.remove(attempt);
+    if (attempts.remove(attempt) && closed && isEmpty()) {
+      loop.nextTick(onEmpty);
+    }
     release(attempt);
   }
 
@@ -64,7 +67,7 @@ final class AttemptRegistry {
   }
 
   boolean isEmpty() {
-    return holders.isEmpty();
+    return closed ? attempts.isEmpty() : holders.isEmpty();
   }
 
   boolean isDraining() {
@@ -79,8 +82,14 @@ final class AttemptRegistry {
     }
   }
 
-  void abortAll() {
-    List.copyOf(attempts).forEach(RunningAttempt::remove);
+  /** Aborts the attempts at the end of a drain. They send updates until their runs know that they have ended. */
+  void close() {
+    closed = true;
+    List.copyOf(attempts).forEach(RunningAttempt::abort);
+  }
+
+  boolean isClosed() {
+    return closed;
   }
 
   void addSession(SessionWorkflows session) {

@@ -1,6 +1,8 @@
 package io.callboard.sdk.internal;
 
 import com.fasterxml.jackson.databind.JsonNode;
+import com.fasterxml.jackson.databind.node.BooleanNode;
+import com.fasterxml.jackson.databind.node.NullNode;
 import com.fasterxml.jackson.databind.node.ObjectNode;
 import io.callboard.sdk.ActorError;
 import io.callboard.sdk.CallException;
@@ -38,7 +40,7 @@ final class ErrorClasses {
     return Stream.iterate(thrown, Objects::nonNull, Throwable::getCause).limit(CHAIN_LENGTH_MAX).toList();
   }
 
-  /** Omits the fields that JSON cannot hold, and the fields and causes that are too large. */
+  /** Redacts credentials. Omits the fields that JSON cannot hold, and the fields and causes that are too large. */
   static String describe(Throwable thrown) {
     if (isSdkClass(thrown.getClass())) {
       return "";
@@ -50,7 +52,9 @@ final class ErrorClasses {
       if (!(parent.get("cause") instanceof ObjectNode description)) {
         break;
       }
-      fields(one.getClass()).forEach(field -> add(root, (ObjectNode) description.get("fields"), field.getName(), () -> read(field, one)));
+      for (Field field : fields(one.getClass())) {
+        add(root, (ObjectNode) description.get("fields"), field.getName(), () -> ErrorRedaction.redact(field.getName(), read(field, one)));
+      }
       // Programs wrap an exception in an ActorError to keep its secrets inside the host.
       if (one instanceof CallException) {
         break;
@@ -76,7 +80,7 @@ final class ErrorClasses {
     description.putObject("fields");
     for (Method getter : ErrorConstructors.getters(thrown.getClass())) {
       Object value = getter.invoke(thrown);
-      description.putPOJO(getter.getName(), value instanceof String text ? clip(text) : value);
+      description.putPOJO(getter.getName(), value instanceof String text ? clip(ErrorRedaction.redact(text)) : value);
     }
     if (isCause && thrown instanceof CallException error) {
       description.putPOJO("call", new Call(error.code(), error.reason(), error.retry(), error.metadata()));
@@ -85,17 +89,26 @@ final class ErrorClasses {
   }
 
   private static JsonNode read(Field field, Throwable thrown) throws IllegalAccessException {
-    if (field.get(thrown) instanceof Status status) {
+    field.setAccessible(true);
+    Object value = field.get(thrown);
+    if (value == null) {
+      return NullNode.getInstance();
+    } else if (isCauseField(field)) {
+      return BooleanNode.valueOf(value == thrown.getCause());
+    } else if (value instanceof Status status) {
       return ExactJson.MAPPER.createObjectNode().put("code", status.getCode().value()).put("description", clip(status.getDescription()));
     }
-    return JsonMessages.TREE.decode(Codecs.json(field.getGenericType()).encode(field.get(thrown)));
+    return JsonMessages.TREE.decode(Codecs.json(field.getGenericType()).encode(value));
   }
 
-  /** Returns the own exception if every handler of {@code plain} also catches it. Otherwise, it becomes the cause of {@code plain}. */
-  static CallException restore(CallException plain, String text, ClassLoader loader) {
+  /**
+   * Returns the own exception if every handler of {@code plain} also catches it. Otherwise, it becomes the cause of {@code plain}.
+   * Adds the names of the fields and classes that it cannot restore to {@code missing}.
+   */
+  static CallException restore(CallException plain, String text, ClassLoader loader, List<String> missing) {
     try {
       JsonNode description = ExactJson.MAPPER.readTree(text);
-      Throwable own = restoreChain(description, plain, loader);
+      Throwable own = restoreChain(description, plain, loader, missing);
       if (plain.getClass().isInstance(own) && own.getClass().getName().equals(description.path("javaClass").asText()) && !isSdkClass(own.getClass())) {
         return (CallException) own;
       }
@@ -106,22 +119,23 @@ final class ErrorClasses {
   }
 
   /** Skips the exceptions that cannot be created, and one that equals {@code plain}, which is null for a cause. */
-  private static Throwable restoreChain(JsonNode description, CallException plain, ClassLoader loader) {
+  private static Throwable restoreChain(JsonNode description, CallException plain, ClassLoader loader, List<String> missing) {
     if (!description.has("javaClass")) {
       return null;
     }
-    Throwable cause = restoreChain(description.path("cause"), null, loader);
+    Throwable cause = restoreChain(description.path("cause"), null, loader, missing);
     try {
       Class<? extends Throwable> type = Class.forName(description.get("javaClass").asText(), false, loader).asSubclass(Throwable.class);
       if (plain != null && isSdkClass(type)) {
         return cause;
       }
       String message = plain != null && CallException.class.isAssignableFrom(type) ? plain.getMessage() : description.path("message").textValue();
-      Throwable own = create(type, message, description, plain, cause);
+      Throwable own = create(type, message, description, plain, cause, missing);
       String original = withoutAdditions(message, own.getMessage());
-      return Objects.equals(original, message) ? own : create(type, original, description, plain, cause);
+      return Objects.equals(original, message) ? own : create(type, original, description, plain, cause, missing);
     } catch (ReflectiveOperationException | RuntimeException | LinkageError e) {
       LOG.log(System.Logger.Level.WARNING, "cannot restore the exception {0}: {1}", description.get("javaClass"), e);
+      missing.add("the class " + description.get("javaClass").asText());
       return cause;
     }
   }
@@ -137,22 +151,39 @@ final class ErrorClasses {
     return start <= end && stored.startsWith(shown.substring(0, start)) && stored.endsWith(suffix) ? stored.substring(start, end) : stored;
   }
 
-  private static Throwable create(Class<? extends Throwable> type, String message, JsonNode description, CallException plain, Throwable cause)
+  private static Throwable create(
+      Class<? extends Throwable> type, String message, JsonNode description, CallException plain, Throwable cause, List<String> missing)
       throws ReflectiveOperationException {
     Throwable own = CallException.class.isAssignableFrom(type)
         ? ErrorConstructors.create(type, message, plain != null ? plain : callOf(description))
         : ErrorConstructors.create(type, message, description);
     for (Field field : fields(type)) {
-      JsonNode value = description.path("fields").get(field.getName());
-      try {
-        if (value != null) {
-          field.set(own, decode(field, value, cause));
-        }
-      } catch (RuntimeException e) {
-        LOG.log(System.Logger.Level.WARNING, "cannot restore {0}: {1}", field, e);
+      if (!restoreField(own, field, description.path("fields").get(field.getName()), cause) && !ErrorRedaction.isTransport(field.getName())) {
+        missing.add(type.getSimpleName() + "." + field.getName());
       }
     }
     return cause == null || own.getCause() != null ? own : own.initCause(cause);
+  }
+
+  /** Returns whether the field has its original value. */
+  private static boolean restoreField(Throwable own, Field field, JsonNode value, Throwable cause) throws IllegalAccessException {
+    if (value == null || value.isNull()) {
+      return value != null;
+    }
+    try {
+      Object decoded = decode(field, value, cause);
+      field.setAccessible(true);
+      field.set(own, decoded);
+      return decoded != null && !ErrorRedaction.isRedacted(value);
+    } catch (RuntimeException e) {
+      LOG.log(System.Logger.Level.DEBUG, "cannot restore {0}: {1}", field, e);
+      return false;
+    }
+  }
+
+  /** For such a field, the journal stores only whether it refers to the cause. */
+  private static boolean isCauseField(Field field) {
+    return Throwable.class.isAssignableFrom(field.getType());
   }
 
   private static CallException callOf(JsonNode description) {
@@ -161,7 +192,9 @@ final class ErrorClasses {
   }
 
   private static Object decode(Field field, JsonNode value, Throwable cause) {
-    if (field.getType() == Status.class && value.has("code")) {
+    if (isCauseField(field)) {
+      return value.booleanValue() ? cause : null;
+    } else if (field.getType() == Status.class && value.has("code")) {
       return Status.fromCodeValue(value.get("code").asInt()).withDescription(value.path("description").textValue()).withCause(cause);
     }
     return Codecs.json(field.getGenericType()).decode(JsonMessages.TREE.write(value));
@@ -171,15 +204,15 @@ final class ErrorClasses {
     return text == null ? null : text.substring(0, Math.min(text.length(), MESSAGE_LENGTH_MAX));
   }
 
-  private static boolean isSdkClass(Class<?> type) {
+  static boolean isSdkClass(Class<?> type) {
     return type == ActorError.class || type == CallException.class;
   }
 
   private static List<Field> fields(Class<?> type) {
     return Instances.hierarchy(type)
-        .takeWhile(one -> !isSdkClass(one) && !one.getName().startsWith("java."))
+        .takeWhile(one -> !isSdkClass(one) && one != ErrorConstructors.baseOf(type))
         .flatMap(Instances::fields)
-        .filter(field -> !field.isSynthetic() && !Modifier.isTransient(field.getModifiers()) && field.trySetAccessible())
+        .filter(field -> !field.isSynthetic() && !Modifier.isTransient(field.getModifiers()))
         .toList();
   }
 }

@@ -61,7 +61,8 @@ final class ErrorConstructors {
     return Instances.create(type, base, plain.code(), plain.reason(), message, plain.retry(), plain.retryAfter(), plain.metadata(), plain.details());
   }
 
-  private static Class<?> baseOf(Class<?> type) {
+  /** Returns the superclass whose constructor {@link #create} calls. */
+  static Class<?> baseOf(Class<?> type) {
     return Instances.hierarchy(type).filter(one -> GETTERS.containsKey(one.getName())).findFirst().orElseThrow();
   }
 }

@@ -276,13 +276,23 @@ public final class HostRunner implements NodeLink.Owner {
   }
 
   private void finishIfDone() {
-    if (!draining || !drainingLinks.isEmpty() || done.isDone()) {
+    if (!draining || !drainingLinks.isEmpty()) {
       return;
     }
-    attempts.abortAll();
+    attempts.close();
+    if (attempts.isEmpty()) {
+      loop.close();
+    } else {
+      // The steps that outlive the drain need sessions, so that their compensations follow their effects. The drain has
+      // closed the earlier sessions, which makes the nodes retry their turns.
+      draining = false;
+      loop.nextTick(this::reconcileLinks);
+    }
+    if (done.isDone()) {
+      return;
+    }
     executor.shutdown();
     callbackRunner.shutdown();
-    loop.close();
     if (refusal != null) {
       ready.completeExceptionally(refusal);
       done.completeExceptionally(refusal);

@@ -144,9 +144,10 @@ final class HostSession {
     }
   }
 
-  /** Sets the maximum number of concurrent turns. A strict limit is not divided. */
+  /** Sets the maximum number of concurrent turns. A strict limit is not divided, and a stopped host takes no turns. */
   void credits(int share) {
-    int turns = isStrict ? settings.credits() : share;
+    int offered = isStrict ? settings.credits() : share;
+    int turns = workflows.registry.isClosed() ? 0 : offered;
     if (turns != credits && !closed) {
       credits = turns;
       sendBuffer.add(HostFrame.newBuilder().setCredit(Credit.newBuilder().setTurns(turns)).build());
@@ -292,6 +293,10 @@ final class HostSession {
     }
     limits = welcome.getLimits();
     sendBuffer.limit(limits.getMessageBytesMax());
+    if (workflows.registry.isClosed()) {
+      // A turn could otherwise arrive between Register and Drain.
+      credits(0);
+    }
     sendBuffer.add(HostFrame.newBuilder().setRegister(settings.registration().toBuilder().setRegisterId(REGISTER_ID)).build());
   }
 

@@ -45,6 +45,11 @@ final class ReplayNotices {
     send("ARGUMENTS_CHANGED", finding + ", which a replay does not run; return the new value from the step", false);
   }
 
+  void errorNotRestored(String parts) {
+    String finding = "a stored exception lacks " + parts + ", because the journal holds only small JSON values and no credentials";
+    send("ERROR_NOT_RESTORED", finding + "; inspect the exception inside the step, or make such fields transient", false);
+  }
+
   /** Omits the exception's message, because callers can read warnings. */
   void unreadException(Throwable thrown) {
     String place = NativeWait.placeOf(thrown);

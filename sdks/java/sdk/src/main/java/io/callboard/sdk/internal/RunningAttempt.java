@@ -22,6 +22,8 @@ final class RunningAttempt {
   private static final long CHECKPOINT_MS_MAX = 2_000;
   /** How long a drain waits for a body that ignores its abort. */
   private static final long ABORTED_MS_MAX = 30_000;
+  /** How long a stopped host tries to report a body that has ended without a result. */
+  private static final long CLOSED_UNCONFIRMED_MS_MAX = 30_000;
   private static final StepReport STOPPED = StepReport.getDefaultInstance();
 
   final TurnToken token = new TurnToken(WorkflowThreads.STEPS);
@@ -124,7 +126,8 @@ final class RunningAttempt {
           publish();
         }
       }
-      if (result.getDone() || TimeUnit.NANOSECONDS.toMillis(System.nanoTime() - confirmedAt) > AttemptRegistry.UNCONFIRMED_MS_MAX) {
+      long limitMs = registry.isClosed() && outcome != null && !outcome.hasValue() ? CLOSED_UNCONFIRMED_MS_MAX : AttemptRegistry.UNCONFIRMED_MS_MAX;
+      if (result.getDone() || TimeUnit.NANOSECONDS.toMillis(System.nanoTime() - confirmedAt) > limitMs) {
         remove();
       } else if (result.getStop()) {
         abort();
@@ -149,7 +152,7 @@ final class RunningAttempt {
     }
   }
 
-  private void abort() {
+  void abort() {
     if (outcome == null && !token.isCancelled()) {
       token.cancel();
       loop.later(() -> registry.release(this), ABORTED_MS_MAX);
@@ -157,7 +160,8 @@ final class RunningAttempt {
   }
 
   private void onBodyEnded(StepReport report) {
-    outcome = report;
+    // An error that the host's shutdown has caused must not fail the step.
+    outcome = registry.isClosed() && report.hasError() ? STOPPED : report;
     if (report.hasValue() || checkpoint.get() == null || !requests.hasUpdates()) {
       publish();
     } else {

@@ -21,6 +21,7 @@ import io.callboard.sdk.WorkflowType;
 import io.callboard.sdk.internal.json.JsonCodec;
 import io.callboard.type.v1.CallError;
 import io.callboard.type.v1.Payload;
+import java.util.ArrayList;
 import java.util.Collections;
 import java.util.HashSet;
 import java.util.List;
@@ -64,6 +65,7 @@ public final class WorkflowExecution {
   private final Map<String, Consumer<UndoOperation>> compensations = new ConcurrentHashMap<>();
   /** The errors of operations. An uncaught one fails the run in its original form. */
   private final Map<Throwable, WorkflowResponse> received = Collections.synchronizedMap(new WeakHashMap<>());
+  private final IncompleteErrors incomplete = new IncompleteErrors();
   private final Map<Integer, CompletableFuture<Payload>> writes = new ConcurrentHashMap<>();
   private final AtomicInteger writeIndex = new AtomicInteger(StreamWriters.WRITE_INDEX_FIRST);
 
@@ -144,8 +146,10 @@ public final class WorkflowExecution {
     while (true) {
       WorkflowResponse response = requests.exchange(new WorkflowRequests.Operation(request, starter));
       if (response.hasError()) {
-        CallException error = ErrorClasses.restore(Wire.exception(response.getError()), response.getErrorClass(), loader);
+        List<String> missing = new ArrayList<>();
+        CallException error = ErrorClasses.restore(Wire.exception(response.getError()), response.getErrorClass(), loader, missing);
         ErrorClasses.chain(error).forEach(part -> received.put(part, response));
+        incomplete.add(error, missing);
         throw error;
       }
       if (!response.hasUndo()) {
@@ -215,8 +219,9 @@ public final class WorkflowExecution {
     return StepUpdate.newBuilder().setRun(Wire.actorId(self, "")).setToken(execution.getToken()).setExecution(execution.getNumber()).setName(name);
   }
 
-  /** Warns about bugs in branches. The errors of operations are in the journal. */
+  /** Warns about incomplete exceptions, and about bugs in branches. The errors of operations are in the journal. */
   private void reportUnread() {
+    incomplete.report(requests.notices);
     for (Throwable thrown : branches.unread.take()) {
       if (!(thrown instanceof CallException || thrown instanceof CancellationException || received.containsKey(thrown))) {
         LOG.log(System.Logger.Level.ERROR, "a branch of " + self + " failed unexpectedly", thrown);
