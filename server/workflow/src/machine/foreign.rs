@@ -17,6 +17,8 @@ use crate::{
 pub(super) const FOREIGN_WAIT: &str = "FOREIGN_WAIT";
 /// How long a function may wait for anything but an operation, in milliseconds.
 const FOREIGN_WAIT_MAX_MS: u64 = limits::TURN_TIMEOUT_DEFAULT_MS;
+/// The number of repeated idle checks which shows that the host was slow, and not the node itself.
+const REPEATED_CHECKS_MIN: u32 = 10;
 
 fn advice(subject: &str) -> String {
     format!(
@@ -53,7 +55,9 @@ pub(super) fn confirm(
         None if !is_overdue => Ok(false),
         None if host.is_idle() => Err(stalled()),
         None => {
-            lifecycle::warn(cx, state, FOREIGN_WAIT, advice("slow code outside a step"));
+            if host.repeated_checks() >= REPEATED_CHECKS_MIN {
+                lifecycle::warn(cx, state, FOREIGN_WAIT, advice("slow code outside a step"));
+            }
             Err(End::unresponsive())
         }
         Some(wait) => {

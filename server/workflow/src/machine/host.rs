@@ -49,6 +49,8 @@ pub(super) struct HostLink {
     active_at: Tick,
     idle: Check,
     quick: Check,
+    /// True if a check of either kind has shown that the function has reacted.
+    has_reacted: bool,
     checks: u32,
     slow_checks: u32,
     checked_at: Tick,
@@ -63,6 +65,7 @@ impl HostLink {
 
     /// Notes that the function is running. A check that is still unanswered covers this request.
     pub(super) fn on_operation(&mut self) {
+        self.has_reacted = false;
         if self.quick == Check::Confirmed {
             self.quick = Check::NotSent;
         }
@@ -73,11 +76,11 @@ impl HostLink {
         if is_answered(self.quick) {
             let is_slow = now.millis_after(self.checked_at) >= SLOW_CHECK_MS;
             self.slow_checks = if is_slow { self.slow_checks + 1 } else { 0 };
-        }
-        if is_answered(self.idle) || is_answered(self.quick) {
             self.quick = Check::Confirmed;
+            self.has_reacted = true;
         }
         if is_answered(self.idle) {
+            self.has_reacted = true;
             if foreign_wait.is_none() {
                 self.idle = Check::Confirmed;
             }
@@ -94,16 +97,22 @@ impl HostLink {
     }
 
     pub(super) fn has_reacted(&self) -> bool {
-        self.quick == Check::Confirmed
+        self.has_reacted
     }
 
-    /// Like [`has_reacted`](Self::has_reacted), but sends a quick check if that is not known.
+    /// Returns how often the pending idle check has been repeated.
+    pub(super) fn repeated_checks(&self) -> u32 {
+        if let Check::Sent(first) = self.idle { self.checks.wrapping_sub(first) } else { 0 }
+    }
+
+    /// Returns true if the host has answered a quick check, and sends one otherwise. The other kind does not count,
+    /// because a host may pause its unread waits only at a quick check.
     pub(super) fn await_reaction(&mut self, cx: &mut Context<'_>) -> bool {
         if self.quick == Check::NotSent {
             self.idle = Check::NotSent;
             self.quick = Check::Sent(self.send_check(cx, true));
         }
-        self.has_reacted()
+        self.quick == Check::Confirmed
     }
 
     pub(super) fn silent_ms(&self, now: Tick) -> u64 {
@@ -157,7 +166,7 @@ impl HostLink {
 
     /// Sends an outcome that has no entry.
     pub(super) fn wake(&mut self, cx: &mut Context<'_>, index: u32, response: Option<Response>) {
-        self.quick = Check::NotSent;
+        self.expect_reaction();
         self.respond(cx, index, response);
     }
 
@@ -179,7 +188,7 @@ impl HostLink {
 
     /// Responds with the outcome of an operation.
     pub(super) fn respond_with(&mut self, cx: &mut Context<'_>, index: u32, entry: Entry) {
-        self.quick = Check::NotSent;
+        self.expect_reaction();
         let error_class = entry.error.as_ref().map(|it| it.class.clone()).unwrap_or_default();
         let response = match (entry.kind.unwrap_or_default(), entry.error, entry.value) {
             (_, Some(error), _) => Some(Response::Error(error.to_proto())),
@@ -192,6 +201,11 @@ impl HostLink {
         };
         let outcome = WorkflowResponse { index, response, error_class, ..Default::default() };
         self.send(cx, WorkflowResponse { ended_at_ms: entry.at, sender: entry.by, ..outcome });
+    }
+
+    fn expect_reaction(&mut self) {
+        self.quick = Check::NotSent;
+        self.has_reacted = false;
     }
 
     fn send(&mut self, cx: &mut Context<'_>, response: WorkflowResponse) {

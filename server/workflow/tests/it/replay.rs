@@ -247,3 +247,16 @@ fn a_later_wait_comes_first_only_if_the_host_suspects_a_loser() {
         assert_eq!(flow.run.state().warnings[0].reason, "OVERLAPPING_WAITS");
     }
 }
+
+#[test]
+fn an_idle_host_can_pause_a_wait_before_a_signal_is_matched() {
+    let mut flow = Fixture::start();
+    flow.is_prompt = false;
+    flow.request("unread", signal("item"));
+    flow.request("read", signal("item"));
+    flow.wait(20);
+    flow.answer_idle_check();
+    assert_eq!(flow.send("item", "1"), []);
+    flow.request("unread", Request::Pause(true));
+    assert_eq!(flow.answer_idle_check(), [value("read", "1")]);
+}
