@@ -71,8 +71,11 @@ pub fn check_queries(
     state_type: &str,
     declared: &Declarations,
 ) -> Vec<InvalidOption> {
-    let schema =
-        StateSchema { pool: service.parent_pool().clone(), message: state_type.to_owned() };
+    let schema = StateSchema {
+        pool: service.parent_pool().clone(),
+        message: state_type.to_owned(),
+        embedded: None,
+    };
     let table = match table(type_name, schema, &declared.indexes) {
         Ok(table) => table,
         Err(error) => {

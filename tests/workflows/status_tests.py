@@ -23,7 +23,7 @@ service Cart {
 }
 message Nothing {}
 message Item { int32 cents = 1; }
-message Progress { int32 total_cents = 1; }
+message Progress { int64 total_cents = 1; }
 """
 PROTO_HOST = """
 import asyncio
@@ -107,9 +107,14 @@ def test_a_proto_declares_the_custom_status(tmp_path):
             client.call("Cart/c/signalWithStart", signal="Add", value={"cents": "many"})
         client.call("Cart/c/signalWithStart", signal="Add", value={"cents": 2}, input={"cents": 5})
         client.call("Cart/c/result")
-        progress = {"totalCents": 7}
+        progress = {"totalCents": "7"}
         assert client.call("Cart/c/customStatus") == progress
         assert client.query_once("Cart:runStatus?id=c")["rows"][0]["customStatus"] == progress
+        completed = "FROM Cart WHERE status = 'completed' AND customStatus."
+        assert client.keys(completed + "totalCents < 10") == ["c"]
+        assert client.keys(completed + "total_cents = 7") == ["c"]
+        with pytest.raises(CallError, match="total_cents"):
+            client.keys(completed + "totl = 7")
         headers = {"Content-Type": "application/json", "callboard-actor-key": "c"}
         reply = request(f"http://{client.addresses[0]}/shop.Cart/Status", b"{}", headers)[1]
         assert json.loads(reply) == progress

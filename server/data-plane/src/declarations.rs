@@ -79,7 +79,8 @@ impl Declarations {
         if from.indexes.is_empty() && from.queries.is_empty() {
             return Ok(declarations);
         }
-        let schema = StateSchema { pool: pool.clone(), message: from.state_type.clone() };
+        let schema =
+            StateSchema { pool: pool.clone(), message: from.state_type.clone(), embedded: None };
         let definitions: Vec<_> =
             from.indexes.iter().map(|it| (it.name.clone(), it.fields.clone())).collect();
         let layouts = next_index_layouts(&definitions, &schema, is_encrypted, &stored.indexes)?;

@@ -26,6 +26,8 @@ pub struct StateSchema {
     pub pool: DescriptorPool,
     /// The full name of the state message, or empty for JSON.
     pub message: String,
+    /// The name of a JSON state's field that holds a message as ProtoJSON, and that message.
+    pub embedded: Option<(&'static str, MessageDescriptor)>,
 }
 
 /// Where the values of a field are found.
@@ -142,6 +144,11 @@ impl StateSchema {
                     is_quoted: true,
                 })
             }
+            [(name, false), _, ..]
+                if let Some((_, message)) = self.embedded.as_ref().filter(|it| it.0 == name) =>
+            {
+                Field::in_embedded(message, path)
+            }
             _ if self.message.is_empty() => {
                 Ok(Field::in_json(path.segments.iter().map(Step::verbatim).collect()))
             }
@@ -257,6 +264,14 @@ impl Field {
         let steps = steps.collect::<Result<_, String>>()?;
         let (wire, stored_type) = resolver.finish(message);
         Ok(Self::at(Location::State { steps, wire: Some(wire) }, stored_type))
+    }
+
+    /// Resolves a path whose first segment leads to the ProtoJSON of `message`.
+    fn in_embedded(message: &MessageDescriptor, path: &Path) -> Result<Self, String> {
+        let rest = Path { segments: path.segments[1..].to_vec(), at: path.at, is_quoted: true };
+        let inner = Self::in_message(message, &rest)?;
+        let steps = [&[Step::verbatim(&path.segments[0])], inner.location.steps()].concat();
+        Ok(Self { stored_type: inner.stored_type, ..Self::in_json(steps) })
     }
 
     /// Restores a field of a stored layout. Only the names of enum values come from the schema.

@@ -6,9 +6,11 @@ use std::{
 };
 
 use callboard_query::{ChangeFormat, Query, StateSchema, Table};
+use callboard_schema::options::workflow_action;
 use callboard_types::{
     CallError, ClusterView, Durability, ErrorKind, Kind, TypeView, limits,
     queries::{Index, QUERY_ACTION, TypeQueries},
+    workflows::CUSTOM_STATUS,
 };
 
 use super::{LazyPool, decoded};
@@ -123,7 +125,13 @@ impl CompiledQueries {
     /// Returns the current schema of the type's state.
     pub(crate) fn schema(&self) -> Result<StateSchema, CallError> {
         let pool = decoded(&self.descriptors, &self.view)?.clone();
-        Ok(StateSchema { pool, message: self.state_type.clone() })
+        let definition = &self.view.definition;
+        let service = pool.get_service_by_name(definition.service.trim_start_matches('.'));
+        let workflow = service.filter(|_| definition.is_workflow());
+        let status =
+            workflow.and_then(|it| it.methods().find(|it| workflow_action(it) == CUSTOM_STATUS));
+        let embedded = status.map(|method| (CUSTOM_STATUS, method.output()));
+        Ok(StateSchema { pool, message: self.state_type.clone(), embedded })
     }
 
     /// Returns the indexes that commits maintain, which include those that are being removed.

@@ -22,7 +22,7 @@ static POOL: LazyLock<DescriptorPool> = LazyLock::new(|| {
 });
 
 pub(crate) fn schema() -> StateSchema {
-    StateSchema { pool: POOL.clone(), message: "test.Lot".into() }
+    StateSchema { pool: POOL.clone(), message: "test.Lot".into(), embedded: None }
 }
 
 pub(crate) fn descriptor(name: &str) -> MessageDescriptor {
