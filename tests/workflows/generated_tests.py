@@ -69,7 +69,9 @@ def check(program, state, events, acknowledged):
     planned = "failed" if program.fails else "completed"
     assert state["status"] in [planned] + ["cancelled"] * program.is_cancelled, state
     assert state["status"] != "failed" or state["error"]["reason"] == "PLANNED", state
-    assert not state.get("warnings"), state
+    for warning in state.get("warnings", []):
+        assert warning["reason"] == "STEP_NOT_AWAITED", state
+        assert warning["message"].split('"')[1].split("/")[-1] in program.native_rivals, state
     effects = Effects(program, events)
     effects.check_replays()
     effects.check_signals(acknowledged, state.get("unread", {}))

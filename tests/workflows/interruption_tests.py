@@ -96,6 +96,20 @@ def test_crashes_count_as_attempts(cluster, language):
     assert [it["attempt"] for it in cluster.events()] == [1, 2]
 
 
+def test_a_race_stops_its_loser_on_a_draining_host(app, key, monkeypatch):
+    monkeypatch.setenv("CALLBOARD_HOST_DRAIN_SECONDS", "3600")
+    app.deploy("v2")
+    run = app.start(race("r", work=[step("a", until=key)], stop=[signal("stop")])).logs("r/work/a")
+    app.deploy("v1", "v2")
+    draining = app.hosts.pop("v2")
+    draining.terminate()
+    eventually(lambda: any(it.get("draining") for it in app.cli("hosts", "list")["items"]))
+    run.signal("stop")
+    assert run.result()[0]["winner"] == "stop"
+    draining.wait(TIMEOUT)
+    assert run.names() == ["r/work/a"]
+
+
 def test_an_undo_waits_for_a_step_that_ignores_its_stop(app):
     run = app.start(parallel([step("a", ms=8000, value=1, undo={})], [signal("go"), fail("NO")]))
     run.logs("a").signal("go")

@@ -2,13 +2,16 @@
 
 import pytest
 
+from processes import eventually
 from programs import (
+    catch,
     fail,
     limit,
     note,
     op,
     parallel,
     race,
+    restart,
     scope,
     signal,
     step,
@@ -99,3 +102,33 @@ def test_a_blocked_run_does_not_keep_the_permit_of_a_step(app, key):
     assert app.start(limited).result() == [None]
     app.deploy("v1")
     assert run.result() == [[None], None]
+
+
+@pytest.mark.parametrize(
+    "ending",
+    [[], [fail("NO")], [RELEASE, signal("never")], [restart(signal("never"))]],
+    ids=["return", "failure", "release", "restart"],
+)
+def test_a_step_that_ignores_its_timeout_keeps_the_permit_of_its_run(app, key, ending):
+    slot = limit("slot", key, concurrency=1)
+    slow = step("slow", ms=3000, timeout_ms=200, attempts=1)
+    holder = app.start(slot, catch(slow), *ending)
+    eventually(holder.events)
+    app.start(slot).result()
+    assert holder.names("ended") == ["slow"]
+
+
+def test_a_terminated_run_keeps_its_permit_until_its_step_ends(app, key):
+    slot = limit("slot", key, concurrency=1)
+    holder = app.start(slot, step("slow", ms=3000), signal("never")).logs("slow")
+    holder.call("terminate")
+    app.start(slot).result()
+    assert holder.names("ended") == ["slow"]
+
+
+def test_a_purge_returns_the_permits_of_running_steps(app, key):
+    slot = limit("slot", key, concurrency=1)
+    own = {"key": f"{key}-step", "concurrency": 1}
+    holder = app.start(slot, step("a", until=key, limit=own)).logs("a")
+    app.cli("purge", "--type", "Script", "--key", holder.id, "--yes")
+    assert app.start(slot, step("a", limit=own)).result() == [None, None]

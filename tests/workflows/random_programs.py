@@ -25,6 +25,8 @@ class Program:
         self.limited = {}
         #: For each note of a signal that ends a branch, the note of the race that it must win.
         self.deciding = {}
+        #: The operations that can lose a race of the language, which may not stop them.
+        self.native_rivals = set()
         self.is_cancelled = self.chance(0.2)
         self.fails = self.chance(0.3)
         self.instructions = self.part("last") + [fail("PLANNED")] * self.fails
@@ -83,6 +85,7 @@ class Program:
             case "first":
                 # Some languages cannot cancel the losers, so no later wait uses this signal.
                 other = self.step(may_fail=False) if self.chance(0.5) else self.sleep()
+                self.native_rivals.add(other["name"])
                 made = first([self.wait(name)], [note(self.name(), other)])
             case _:
                 made = op("scope", name, do=self.sequence(topic, depth - 1))

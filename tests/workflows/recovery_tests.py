@@ -5,7 +5,6 @@ from functools import partial
 import pytest
 
 from processes import TIMEOUT, eventually, kill_tree
-from processes import run as run_command
 from programs import (
     DAY,
     HOUR,
@@ -354,7 +353,9 @@ def test_a_fork_cannot_keep_a_step_that_its_source_is_going_to_undo(app, key):
     assert app.run().call("fork", request)["repeats"] == ["b"]
 
 
-def test_a_fork_warns_of_a_step_that_is_still_running(app, key):
+def test_a_fork_names_the_steps_that_have_no_outcome(app, key):
     run = app.start(step("a"), step("b", until=key)).waits("b", "running")
-    command = ["workflows", "fork", run.actor, app.run().id, "--before", "a"]
-    assert 'also repeats "b"' in run_command("--server", app.node.address, *command).stderr
+    for _ in range(2):
+        forks = [app.run().call("fork", {"from": run.id, "before": it}) for it in "ab"]
+        assert [it["repeats"] for it in forks] == [["a", "b"], ["b"]]
+        run.call("terminate")

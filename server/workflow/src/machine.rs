@@ -16,6 +16,7 @@ mod fork;
 mod history;
 mod host;
 mod idle;
+mod last_request;
 mod lifecycle;
 pub(crate) mod limiter;
 mod matching;
@@ -27,6 +28,7 @@ mod receiving;
 mod reports;
 mod request;
 mod retry;
+pub(crate) mod returned_permits;
 mod routing;
 mod sending;
 mod setbacks;
@@ -49,7 +51,7 @@ use callboard_types::{CallError, Tick};
 pub use self::{
     deferred::Asked,
     errors::Repeats,
-    fork::fork,
+    fork::{ForkSource, fork},
     request::{check_signal_name, retry_policy},
     sending::ENDS_STREAM_ENTRY,
 };
@@ -191,12 +193,15 @@ impl Run {
             return Ok(());
         }
         self.state.check_unfinished()?;
-        let entry = lifecycle::cancellation("terminated", reason, by);
-        self.state.error.clone_from(&entry.error);
-        cx.record(entry);
         self.execution = None;
-        lifecycle::finish(cx, &mut self.state, Status::Terminated);
+        lifecycle::terminate(cx, &mut self.state, reason, by);
         Ok(())
+    }
+
+    /// Prepares the run's deletion, so that its parents, children and limiters do not wait for it.
+    pub fn discard(&mut self, cx: &mut Context<'_>) {
+        let _has_finished = self.terminate(cx, "it was deleted", "");
+        self.state.stragglers.clear(cx);
     }
 
     /// Continues a failed run, or ends the delays of an unfinished one.
@@ -384,10 +389,10 @@ impl Run {
                 cx.changes.must_save |= self.state.blocked.is_some();
                 self.state.unblock();
             }
-            let Some(end) = end else { return lifecycle::summarise(&mut self.state) };
+            let Some(end) = end else { return lifecycle::summarise(cx, &mut self.state) };
             self.end(cx, end);
         }
-        lifecycle::summarise(&mut self.state);
+        lifecycle::summarise(cx, &mut self.state);
         let appended = lifecycle::append(cx, &mut self.state);
         if let Some(unread) = &mut self.unread_entries {
             unread.extend(appended);
@@ -410,6 +415,7 @@ impl Run {
             }
             End::Returned(value) => {
                 state.result = Some(value);
+                lifecycle::check_awaited(cx, state);
                 return lifecycle::finish(cx, state, Status::Completed);
             }
             End::Failed if state.cancelled => {

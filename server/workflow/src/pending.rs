@@ -147,6 +147,9 @@ pub struct Pending {
     /// Set if the session of that attempt has closed, and its host has sent no update since.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) disconnect: Option<Disconnect>,
+    /// True if the host of that attempt was draining when the turn ended.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) is_host_draining: bool,
     /// The last checkpoint of the step's attempts.
     #[serde(skip_serializing_if = "is_default")]
     pub checkpoint: Option<Value>,
@@ -171,10 +174,6 @@ impl Pending {
     pub(crate) fn is_failing(&self) -> bool {
         let is_under_way = matches!(self.state, Phase::Running | Phase::Waiting);
         self.attempts.saturating_sub(self.uncounted + u32::from(is_under_way)) >= FAILING_ATTEMPTS
-    }
-
-    pub(crate) fn runs_with_permit(&self) -> bool {
-        self.state == Phase::Running && self.peer.is_some()
     }
 
     pub(crate) fn is_compensation(&self) -> bool {

@@ -10,7 +10,8 @@ use serde_json::json;
 
 use crate::{
     machine::{
-        custom_status::StoredStatus, errors::Repair, operations::Operations, stragglers::Stragglers,
+        custom_status::StoredStatus, errors::Repair, operations::Operations,
+        returned_permits::ReturnedPermits, stragglers::Stragglers,
     },
     message::Waiter,
     pending::Pending,
@@ -148,6 +149,8 @@ pub struct RunState {
     /// The ticket of each held permit, by the name of its operation.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) permit_tickets: BTreeMap<String, String>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) returned_permits: ReturnedPermits,
     /// The attempts that may still be running, although their operations have moved on.
     #[serde(default, skip_serializing_if = "is_default")]
     pub stragglers: Stragglers,

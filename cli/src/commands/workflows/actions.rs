@@ -6,8 +6,8 @@ use callboard_proto::{
     gateway::v1::{InvokeRequest, InvokeResponse, invoke_request::Argument},
     json::Json,
 };
-use callboard_types::workflows::{FORK, RESULT, SIGNAL_PREFIX, SIGNAL_WITH_START, START, STATUS};
-use callboard_workflow::{Pending, Phase, Repeats, Status};
+use callboard_types::workflows::{FORK, RESULT, SIGNAL_PREFIX, SIGNAL_WITH_START, START};
+use callboard_workflow::{Repeats, Status};
 use clap::{Args, builder::NonEmptyStringValueParser};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -176,19 +176,6 @@ impl<'a> RunClient<'a> {
         self.connection.call(self.connection.gateway().invoke(request)).await
     }
 
-    /// Returns the steps that may have had an effect, but are missing from the journal that a fork reads.
-    async fn steps_without_outcome(&self, run: &ActorRef) -> Vec<String> {
-        #[derive(Deserialize)]
-        struct Summary {
-            waiting: Vec<Pending>,
-        }
-        // The fork itself reports a missing run, and does not need the permission for this action.
-        let summary = self.call(run, STATUS, None).await.and_then(parse_reply::<Summary>);
-        let waiting = summary.map(|it| it.waiting).unwrap_or_default();
-        let has_started = |it: &Pending| matches!(it.state, Phase::Running | Phase::Interrupted);
-        waiting.into_iter().filter(has_started).map(|it| it.name).collect()
-    }
-
     async fn result(&self, run: &ActorRef) -> Result<Json, Failure> {
         let mut was_unavailable = false;
         let response = loop {
@@ -278,17 +265,11 @@ impl ForkArgs {
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let client = RunClient::connect(global, &self.run.actor_type).await?;
         let argument = json!({ "from": self.run.key, "before": self.before }).to_string();
-        let unfinished = client.steps_without_outcome(&self.run).await;
         let fork = match parse_run(&self.new_id) {
             Ok(named) if named.actor_type == self.run.actor_type => named,
             _ => ActorRef { key: self.new_id, ..self.run },
         };
         let response = client.call(&fork, FORK, Some(argument)).await?;
-        for name in unfinished {
-            let text =
-                format!("the fork also repeats {name:?}, which the original run has started");
-            global.reporter().warn(&text);
-        }
         global.confirm(&note_repeats(global, "created", &fork, response))
     }
 }

@@ -150,6 +150,7 @@ impl Callbacks {
         let Some(turn) = token.and_then(|token| self.turns.lock().get(&token).cloned()) else {
             if let Some(attempts) = token.and_then(|token| self.late.attempts(token))
                 && let Ok(LateReport { name, report }) = read(request, "report").await
+                && !report.is_running()
                 && let Ok(report) = report.try_into()
             {
                 attempts.on_late_report(&name, report);

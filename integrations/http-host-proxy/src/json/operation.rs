@@ -219,7 +219,7 @@ impl TryFrom<WorkflowRequest> for Operation {
 
     fn try_from(from: WorkflowRequest) -> Result<Self, String> {
         let empty = proto::WorkflowEmpty {};
-        let is_running = from.report.as_ref().is_some_and(|it| it.running == Some(true));
+        let is_running = from.report.as_ref().is_some_and(StepReport::is_running);
         let kinds = [
             from.step.map(Into::into).map(Request::Step),
             from.report.map(TryInto::try_into).transpose()?.map(Request::Report),
@@ -266,6 +266,13 @@ impl TryFrom<WorkflowRequest> for Operation {
             ..<_>::default()
         };
         Ok(Self { request, is_running })
+    }
+}
+
+impl StepReport {
+    /// Returns true if the body has not ended, and the endpoint will report its end later.
+    pub(super) fn is_running(&self) -> bool {
+        self.running == Some(true)
     }
 }
 

@@ -40,7 +40,7 @@
     operation.run(async (options) => {
       const reply = await api.gateway.invoke({ actor: { ...actor, key }, action, argument: value ? { case: "jsonText", value } : undefined }, options);
       if (key !== actor.key) location.hash = link("run", { ...actor, key });
-      if (action !== "retry") return done;
+      if (action !== "retry" && action !== "fork") return done;
       const { repeats = [], moreRepeats } = JSON.parse(replyText(reply)) ?? {};
       return `${done} It repeats ${repeats.join(", ") || "no operation"}${moreRepeats ? ` and ${moreRepeats} more` : ""}.`;
     });
@@ -92,7 +92,7 @@
       </Table>
     </Panel>
   {/if}
-  <Timeline {run} fork={(key, before) => call("fork", "", JSON.stringify({ from: actor.key, before }), key)} />
+  <Timeline {run} fork={(key, before) => call("fork", "The fork was created.", JSON.stringify({ from: actor.key, before }), key)} />
 {:else if !polled.loading}
   <p class="empty">There is no such run.</p>
 {/if}

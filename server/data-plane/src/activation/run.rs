@@ -7,7 +7,7 @@ use std::{collections::VecDeque, ops::Range, sync::Arc};
 
 use callboard_proto::host::v1::{WorkflowExecution, node_frame::Frame};
 use callboard_statestore::{LogEntry, StateBlob};
-use callboard_workflow::{Context, Entry, LIMITER_PREFIX, Limiter, Run, Value};
+use callboard_workflow::{Context, ForkSource, LIMITER_PREFIX, Limiter, Run, RunState, Value};
 use serde::de::DeserializeOwned;
 
 pub(super) use self::actions::{Answer, handle, is_deduplicated, unknown_run};
@@ -34,6 +34,8 @@ pub struct LogRequest {
     pub key: String,
     /// The positions to read.
     pub positions: Range<u64>,
+    /// True if that actor's state is needed too. It is read first.
+    pub with_state: bool,
 }
 
 /// The result of a [`LogRequest`].
@@ -43,6 +45,8 @@ pub struct LogResult {
     pub number: u64,
     /// The entries, or the reason why the store has rejected the read.
     pub entries: Result<Vec<LogEntry>, String>,
+    /// The actor's state, if it was requested.
+    pub state: Option<Box<StateBlob>>,
     /// The memory that the entries count against the node's budget.
     pub memory: Vec<MemoryReservation>,
 }
@@ -65,8 +69,8 @@ pub(super) struct WorkflowActor {
     /// The number of log reads so far, and the key of the one in progress.
     reads: u64,
     reading: Option<String>,
-    /// The id and the journal of the run that a waiting call forks.
-    source: Option<(String, Result<Vec<Entry>, String>)>,
+    /// The id and the data of the run that a waiting call forks.
+    source: Option<(String, Result<ForkSource, String>)>,
 }
 
 impl WorkflowActor {
@@ -154,13 +158,14 @@ impl WorkflowActor {
     pub(super) fn begin_read(&mut self, key: String, positions: Range<u64>) -> Box<LogRequest> {
         self.reads += 1;
         self.reading = Some(key.clone());
-        Box::new(LogRequest { number: self.reads, key, positions })
+        let with_state = matches!(self.role, Role::Absent);
+        Box::new(LogRequest { number: self.reads, key, positions, with_state })
     }
 
     pub(super) fn on_log(&mut self, cx: &mut Context<'_>, log: LogResult) {
         let Some(key) = self.reading.take_if(|_| log.number == self.reads) else { return };
         match &mut self.role {
-            Role::Absent => self.source = Some((key, decode(log.entries))),
+            Role::Absent => self.source = Some((key, decode_source(log))),
             // The caller of the fork has given up.
             _ if key != cx.actor[2] => {}
             Role::Run(run) => {
@@ -176,6 +181,15 @@ impl WorkflowActor {
             Role::Unusable(_) => {}
         }
     }
+}
+
+fn decode_source(log: LogResult) -> Result<ForkSource, String> {
+    let state = log.state.map(|it| serde_json::from_slice::<RunState>(&it.data)).transpose();
+    let state = state.map_err(|error| format!("its state: {error}"))?.unwrap_or_default();
+    Ok(ForkSource {
+        pending: state.waiting.iter().cloned().collect(),
+        journal: decode(log.entries)?,
+    })
 }
 
 fn decode<T: DeserializeOwned>(entries: Result<Vec<LogEntry>, String>) -> Result<Vec<T>, String> {

@@ -189,7 +189,12 @@ impl StreamActor {
         self.reading.is_none().then(|| {
             self.reads += 1;
             self.reading = Some(positions.clone());
-            Box::new(LogRequest { number: self.reads, key: key.to_owned(), positions })
+            Box::new(LogRequest {
+                number: self.reads,
+                key: key.to_owned(),
+                positions,
+                with_state: false,
+            })
         })
     }
 

@@ -56,13 +56,15 @@ impl LogReader {
             };
             let (found, has_more) = match page(read).await? {
                 Ok(found) => found,
-                Err(why) => return Some(LogResult { number, entries: Err(why), memory }),
+                Err(why) => {
+                    return Some(LogResult { number, entries: Err(why), state: None, memory });
+                }
             };
             let bytes = found.iter().map(|it| it.data.len() + ENTRY_OVERHEAD_BYTES).sum();
             memory.push(self.budget.reserve(MemoryCategory::States, bytes));
             entries.extend(found);
             if !has_more {
-                return Some(LogResult { number, entries: Ok(entries), memory });
+                return Some(LogResult { number, entries: Ok(entries), state: None, memory });
             }
             if self.budget.is_at(100) {
                 tokio::time::sleep(10 * MEMORY_PAUSE).await;

@@ -270,7 +270,17 @@ impl Reads {
         let id = &id;
         let logs = Logs::of_workflow(&*self.store);
         let page = |read| self.retry_while_unavailable(move || logs.read(id, read));
-        let log = self.logs.read(&request, page).await?;
+        let rows = match request.with_state {
+            true => {
+                self.retry_while_unavailable(|| self.store.load(std::slice::from_ref(id))).await?
+            }
+            false => Ok(Vec::new()),
+        };
+        let mut log = self.logs.read(&request, page).await?;
+        match rows {
+            Ok(rows) => log.state = rows.into_iter().find_map(|row| row?.state).map(Box::new),
+            Err(why) => log.entries = Err(why),
+        }
         self.workers.send(worker, Message::LogRead(slot, log)).await;
         Some(())
     }

@@ -11,7 +11,7 @@ use callboard_types::{Tick, limits};
 use super::{host::HostLink, reports};
 use crate::{
     context::Context,
-    pending::{Disconnect, Pending, Phase},
+    pending::{Pending, Phase},
     state::RunState,
 };
 
@@ -129,7 +129,7 @@ impl Attempts {
                 self.detached.insert(name, silent_ms);
                 continue;
             }
-            let counts = pending.disconnect != Some(Disconnect::Drained);
+            let counts = !pending.is_host_draining;
             state.stragglers.add_lost(cx, &state.token, pending);
             state.waiting.lose_attempt(cx, at, counts);
             has_lost = true;

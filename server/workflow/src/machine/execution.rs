@@ -17,6 +17,7 @@ use super::{
     history::History,
     host::HostLink,
     idle::{self, Divergence},
+    last_request::LastRequest,
     lifecycle, matching,
     pacing::Pacing,
     permits::{self, HoldAndWait},
@@ -33,7 +34,7 @@ use crate::{
     journal::{Event, Kind},
     pending::{Disconnect, Phase, Stop},
     state::{Blocked, RunState},
-    value::{Failure, Value},
+    value::Failure,
 };
 
 /// The longest interval between two checks of an execution, in milliseconds.
@@ -59,8 +60,7 @@ pub(super) struct Execution {
     deferred: Deferred,
     tentative: Tentative,
     compensation: Compensation,
-    /// The request that reports the end of the function or a restart, until the replay is complete.
-    last_request: Option<Asked>,
+    last_request: Option<LastRequest>,
     divergence: Divergence,
     hold_and_wait: HoldAndWait,
     /// The end that is due. Running steps finish first, because they would be repeated otherwise.
@@ -181,7 +181,7 @@ impl Execution {
             }
             Some(Request::Finish(_) | Request::Restart(_)) => {
                 self.has_returned = true;
-                self.last_request = Some(asked);
+                self.last_request = Some(LastRequest(asked.request));
             }
             _ => {
                 self.host.on_operation();
@@ -304,28 +304,6 @@ impl Execution {
         true
     }
 
-    fn on_last_request(&mut self, cx: &mut Context<'_>, state: &mut RunState, asked: Asked) {
-        let index = asked.request.index;
-        self.confirm(cx, state);
-        self.status.store(cx, state);
-        let has_ended = matches!(asked.request.request, Some(Request::Finish(_)));
-        let failure = match asked.request.request {
-            Some(Request::Finish(WorkflowFinish {
-                outcome: Some(workflow_finish::Outcome::Failure(error)),
-                stack_trace,
-                error_class,
-            })) => Some(Failure::from(error).with_trace(stack_trace).with_class(error_class)),
-            _ if state.error.is_some() => None,
-            Some(Request::Restart(input)) => {
-                state.waiting.stop(cx, Stop::Abandoned, |it| it.kind != Kind::Child);
-                return self.end = Some(End::restart(Value(input)));
-            }
-            _ => return self.host.respond(cx, index, None),
-        };
-        compensation::begin(cx, state, &self.history, failure);
-        self.compensation.wait(index, has_ended);
-    }
-
     /// Appends the new entries to the journal and to the history.
     pub(super) fn sync(&mut self, cx: &mut Context<'_>, state: &mut RunState) {
         for entry in lifecycle::append(cx, state) {
@@ -362,11 +340,22 @@ impl Execution {
         let is_eager = self.is_eager(cx, state);
         self.host.set_eager(cx, is_eager, state.waiting.0.is_empty());
         match self.starter.attempts.has_own() {
-            true => {
-                (cx.is_leaving && self.starter.attempts.are_detachable()).then_some(End::Yielded)
-            }
+            true => self.must_detach(cx, state).then_some(End::Yielded),
             false => self.end.take(),
         }
+    }
+
+    /// Returns true if the function must continue elsewhere, while its attempts stay on this host.
+    fn must_detach(&self, cx: &Context<'_>, state: &RunState) -> bool {
+        let is_held_up = || {
+            self.deferred.first().is_some()
+                || self.last_request.is_some()
+                || !self.tentative.is_empty()
+                || self.starter.next(state).is_some()
+                || state.waiting.iter().any(|it| it.has_signal)
+        };
+        let needs_other_host = cx.is_draining && self.end.is_none() && is_held_up();
+        (cx.is_leaving || needs_other_host) && self.starter.attempts.are_detachable()
     }
 
     fn advance_once(&mut self, cx: &mut Context<'_>, state: &mut RunState) -> bool {
@@ -390,6 +379,7 @@ impl Execution {
             return true;
         }
         if !self.history.is_replayed()
+            && self.deferred.first().is_some()
             && permits::has_room(state)
             && let Some(limit) = self.deferred.take_limit(&self.history, &self.tentative)
         {
@@ -430,8 +420,11 @@ impl Execution {
             self.tentative.add_winner(request.name, winner, self.history.position(), cx.now.tick);
         } else if has_continued && self.confirm(cx, state) {
             self.has_progressed = true;
-        } else if let Some(asked) = self.last_request.take() {
-            self.on_last_request(cx, state, asked);
+        } else if let Some(last) = self.last_request.take() {
+            self.confirm(cx, state);
+            self.status.store(cx, state);
+            self.end =
+                last.apply(cx, state, (&self.history, &mut self.host, &mut self.compensation));
         } else if let Some(at) = self.starter.next(state) {
             self.starter.start(cx, (state, at), &mut self.history, &mut self.host);
             // Each try of a blocked run can request its permits again.
@@ -485,17 +478,12 @@ impl Execution {
         let end = End::of_idle(cx, state, silent_ms).filter(|_| !has_detached);
         let end =
             end.map(|end| if self.is_dry_run { end } else { idle::unless_stalled(state, end) });
-        // A timer in the host may raise the same exception again while the function waits.
-        let may_recur = state
-            .blocked
-            .as_ref()
-            .is_some_and(|it| it.exception.is_some() || it.reason == foreign::FOREIGN_WAIT);
-        self.has_progressed |= matches!(end, Some(End::Suspended)) || !may_recur;
+        self.has_progressed |= matches!(end, Some(End::Suspended)) || !idle::may_block_again(state);
         end
     }
 
     pub(super) fn mismatch(&self) -> Option<Box<Blocked>> {
-        let new = self.deferred.first().or(self.last_request.as_ref().map(|it| &it.request));
+        let new = self.deferred.first().or(self.last_request.as_ref().map(|it| &it.0));
         self.divergence.mismatch(&self.history, new)
     }
 

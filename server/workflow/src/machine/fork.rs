@@ -13,8 +13,18 @@ use super::{
 use crate::{
     context::Context,
     journal::{Entry, Event, UNDO_PREFIX},
+    pending::Pending,
     value::encode,
 };
+
+/// The stored data of the run to fork.
+#[derive(Debug)]
+pub struct ForkSource {
+    /// Its operations in progress. Read them before the journal, so that an operation that ends meanwhile is not missed.
+    pub pending: Vec<Pending>,
+    /// Its journal.
+    pub journal: Vec<Entry>,
+}
 
 /// Creates a run that has the outcomes of the run `source` up to the operation `before`. It executes that operation and the
 /// later ones itself. Also returns those whose effects it may thus repeat.
@@ -23,7 +33,7 @@ use crate::{
 /// Fails if the journal lacks the operation, or if the copy would be too large or would not describe the outside world.
 pub fn fork(
     cx: &mut Context<'_>,
-    (source, mut journal): (&str, Vec<Entry>),
+    (source, ForkSource { pending, mut journal }): (&str, ForkSource),
     before: &str,
     seed: &str,
 ) -> Result<(Run, Repeats), CallError> {
@@ -36,14 +46,16 @@ pub fn fork(
         return Err(CallError::new(ErrorKind::UnknownRun, text));
     };
     let scope = format!("{before}/");
-    let is_cut =
-        |it: &Entry| it.kind.is_some() && (it.name == before || it.name.starts_with(&scope));
-    let Some(cut) = journal.iter().position(is_cut) else {
+    let is_cut = |name: &str| name == before || name.starts_with(&scope);
+    let recorded = journal.iter().position(|it| it.kind.is_some() && is_cut(&it.name));
+    let is_pending = pending.iter().any(|it| is_cut(&it.name));
+    let Some(cut) = recorded.or(is_pending.then_some(journal.len())) else {
         return refuse(
-            "no operation with this name has ended; `callboard workflows describe` shows the timeline".into(),
+            "no operation has this name; `callboard workflows describe` shows the timeline".into(),
         );
     };
-    let rest = journal.split_off(cut);
+    let mut rest = journal.split_off(cut);
+    rest.extend(pending.iter().filter(|it| it.attempts > 0).map(|it| it.entry(Event::Sent)));
     while journal.pop_if(|it| it.event == Event::Signal).is_some() {}
     let undone: BTreeSet<_> =
         rest.iter().filter_map(|it| it.name.strip_prefix(UNDO_PREFIX)).collect();

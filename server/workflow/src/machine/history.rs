@@ -34,6 +34,8 @@ pub(super) struct Known {
     is_required: bool,
     /// The place of the operation's outcome.
     ended: Option<Rank>,
+    /// The time of that outcome.
+    pub(super) ended_at: i64,
     /// The operation's place in a race: its last entry, or the arrival of the signal that it has received. It is 0 for
     /// the entries that an inner race adds when it is decided.
     occurred: u64,
@@ -159,6 +161,7 @@ impl History {
         self.add(&entry);
         let known = self.known.get_mut(&entry.name).expect("the operation was just added");
         known.ended = Some(rank);
+        known.ended_at = entry.at;
         known.occurred = if is_race || entry.abandoned { 0 } else { arrival.unwrap_or(number) };
         let is_grant = known.kind == Kind::Limit && entry.error.is_none();
         if arrival.is_some() || !known.is_required && !is_grant {
@@ -204,6 +207,7 @@ impl History {
             follows_retried_error: entry.is_optional,
             is_required: !is_optional,
             ended: None,
+            ended_at: 0,
             occurred: 0,
             outcome: None,
             waiter: None,

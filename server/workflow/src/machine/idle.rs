@@ -91,3 +91,9 @@ pub(super) fn unless_stalled(state: &RunState, end: End) -> End {
     }
     if permits::has_room(state) { foreign::stalled() } else { End::Blocked(permits::too_many()) }
 }
+
+/// Returns true if a timer in the host may block the run in the same way again, while the function waits.
+pub(super) fn may_block_again(state: &RunState) -> bool {
+    let blocked = state.blocked.as_ref();
+    blocked.is_some_and(|it| it.exception.is_some() || it.reason == foreign::FOREIGN_WAIT)
+}

@@ -4,13 +4,13 @@ use callboard_types::{CallError, ErrorKind, limits};
 
 use super::{
     errors::has_effect, operations::Outcome, permits, request::check_signal_name, retry,
-    setbacks::has_deployed, signals::count_unread,
+    returned_permits::ReturnedPermit, setbacks::has_deployed, signals::count_unread,
 };
 use crate::{
     context::{Context, Count},
     journal::{Entry, Event, Kind, ON_RETRY, REPEATS_STEP, REPLACES_CHILD},
     message::{Message, Waiter},
-    pending::{Pending, Stop},
+    pending::{Pending, Phase, Stop},
     state::{Blocked, Recorded, RunState, Status, Warning},
     value::{Failure, Value, digest, encode, shortened},
 };
@@ -74,10 +74,11 @@ fn note_entries(cx: &Context<'_>, state: &mut RunState) {
     }
 }
 
-/// Updates the fields that are derived from the operations.
-pub(super) fn summarise(state: &mut RunState) {
+/// Updates the parts of the state that depend on the operations.
+pub(super) fn summarise(cx: &mut Context<'_>, state: &mut RunState) {
     state.failing = state.waiting.iter().any(Pending::is_failing);
-    state.stragglers.prune(&state.token, &state.waiting);
+    state.returned_permits.release_unused(cx, (&state.token, &state.waiting), &state.stragglers);
+    state.stragglers.prune(&state.token, &state.waiting, !state.returned_permits.is_empty());
 }
 
 /// Adds a warning, unless the run has one with this reason.
@@ -224,13 +225,44 @@ pub(super) fn cancel(cx: &mut Context<'_>, state: &mut RunState, entry: Entry) {
     wake(cx, state);
 }
 
+/// Ends an unfinished run without compensation.
+pub(super) fn terminate(cx: &mut Context<'_>, state: &mut RunState, reason: &str, by: &str) {
+    let entry = cancellation("terminated", reason, by);
+    state.error.clone_from(&entry.error);
+    // The timeline and a fork must show that these steps may have had an effect.
+    for step in
+        state.waiting.iter().filter(|it| matches!(it.state, Phase::Running | Phase::Interrupted))
+    {
+        cx.record(Entry { error: entry.error.clone(), ..step.entry(Event::AttemptFailed) });
+    }
+    cx.record(entry);
+    finish(cx, state, Status::Terminated);
+}
+
+/// Warns of a step that the end of the function stops, although the function has not cancelled it.
+pub(super) fn check_awaited(cx: &mut Context<'_>, state: &mut RunState) {
+    let unfinished = state.waiting.iter().find(|it| it.kind == Kind::Step && it.stop.is_none());
+    let Some(step) = unfinished else { return };
+    let text = format!(
+        "the function has ended before the step {:?}, which was therefore stopped, with or without its effect. Wait for the \
+         step, or stop it with the workflow's `race`",
+        step.name
+    );
+    warn(cx, state, "STEP_NOT_AWAITED", text);
+}
+
 pub(super) fn block(cx: &mut Context<'_>, state: &mut RunState, mut blocked: Box<Blocked>) {
     if blocked.reason == "EXCEPTION" && !state.skippable.is_empty() {
         blocked.message +=
             ". If a signal was invalid, use `callboard workflows retry --skip-signal NAME`";
     }
     // Without an execution, only a straggler's timer would return the permit of an attempt whose host dies.
-    while let Some(at) = state.waiting.0.iter().position(Pending::runs_with_permit) {
+    let has_returned_permits = !state.returned_permits.is_empty();
+    let runs_with_permit = |it: &Pending| {
+        it.state == Phase::Running
+            && (it.peer.is_some() || has_returned_permits && it.stop.is_some())
+    };
+    while let Some(at) = state.waiting.0.iter().position(runs_with_permit) {
         state.stragglers.add_running(cx, &state.token, &mut state.waiting.0[at]);
         state.waiting.lose_attempt(cx, at, true);
     }
@@ -258,6 +290,7 @@ fn schedule_try(cx: &Context<'_>, blocked: &mut Blocked) {
 pub(super) fn on_imported(cx: &mut Context<'_>, state: &mut RunState) {
     let peers = state.waiting.0.iter_mut().filter_map(|it| it.peer.as_mut());
     let permits = state.permits.iter_mut().chain(state.stragglers.permits_mut());
+    let permits = permits.chain(state.returned_permits.permits_mut());
     let links = state.parents.iter_mut().chain(permits).map(|it| &mut it.actor);
     for address in peers.chain(links).filter(|it| it.system != cx.actor[0]) {
         cx.actor[0].clone_into(&mut address.system);
@@ -283,15 +316,20 @@ pub(super) fn forget_journal(cx: &mut Context<'_>, state: &mut RunState) {
     state.unrepeatable = None;
 }
 
-/// Forgets the operations and returns the permits. A running attempt keeps its permit until it ends.
+/// Forgets the operations and returns the permits. A running attempt keeps the permits until it ends.
 fn clear_operations(cx: &mut Context<'_>, state: &mut RunState, cancels_children: bool) {
-    for pending in state.waiting.0.iter_mut().filter(|it| it.runs_with_permit()) {
+    let has_permits = !state.permits.is_empty() || !state.returned_permits.is_empty();
+    let running = state.waiting.0.iter_mut().filter(|it| it.state == Phase::Running);
+    for pending in running.filter(|it| has_permits || it.peer.is_some()) {
         state.stragglers.add_running(cx, &state.token, pending);
     }
     state.waiting.clear(cx, cancels_children);
     state.permit_tickets.clear();
-    for Waiter { actor, ticket } in std::mem::take(&mut state.permits) {
-        cx.send(actor, &Message::Release(ticket));
+    for permit in std::mem::take(&mut state.permits) {
+        let token = state.token.clone();
+        let returned =
+            ReturnedPermit { permit, token, scope: String::new(), held: 0..=cx.now.wall };
+        state.returned_permits.add(cx, returned);
     }
 }
 

@@ -145,10 +145,15 @@ impl Operations {
                 _ if pending.in_replay && stop == Stop::Cancelled => {
                     self.end(cx, at, Outcome::Empty);
                 }
-                _ if pending.attempts > 0 => self.end(cx, at, Outcome::Uncertain(stop.error())),
-                _ => self.end(cx, at, Outcome::Rejected(stop.error())),
+                _ => self.end_stopped(cx, at, stop),
             }
         }
+    }
+
+    /// Ends a stopped operation of which no attempt is running.
+    pub(crate) fn end_stopped(&mut self, cx: &mut Context<'_>, at: usize, stop: Stop) {
+        let outcome = if self.0[at].attempts > 0 { Outcome::Uncertain } else { Outcome::Rejected };
+        self.end(cx, at, outcome(stop.error()));
     }
 
     /// Handles the end of an execution. Its attempts become detached, unless their host ends them with the turn.
@@ -168,6 +173,7 @@ impl Operations {
                 self.lose_attempt(cx, at, disconnect == Some(Disconnect::Crashed));
             } else if pending.execution == execution {
                 pending.disconnect = disconnect;
+                pending.is_host_draining = cx.is_draining && !cx.is_leaving;
                 cx.changes.must_save = true;
             }
         }

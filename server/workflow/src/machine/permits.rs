@@ -80,7 +80,7 @@ impl HoldAndWait {
             limit.name
         );
         let has_reordered = history.order.ignore();
-        if has_reordered {
+        if has_reordered || !history.is_replayed() {
             warn(cx, state, "ORDER_CHANGED", text);
         }
         !std::mem::replace(&mut self.is_broken, true) || has_reordered

@@ -53,7 +53,10 @@ pub(super) fn on_message(
 
 fn on_grant(cx: &mut Context<'_>, state: &mut RunState, permit: Waiter) {
     let Some(at) = state.waiting.iter().position(|it| it.ticket == permit.ticket) else {
-        if !state.permits.contains(&permit) && !state.stragglers.holds(&permit) {
+        if !state.permits.contains(&permit)
+            && !state.stragglers.holds(&permit)
+            && !state.returned_permits.holds(&permit)
+        {
             cx.send(permit.actor, &Message::Decline(permit.ticket));
         }
         return;

@@ -11,6 +11,7 @@ use super::{
     history::History,
     limiter::LIMITER_PREFIX,
     operations::{Outcome, ask_peer},
+    returned_permits::ReturnedPermit,
 };
 use crate::{
     context::Context,
@@ -28,11 +29,10 @@ const REPEATABLE_ENTRY: &str = "workflow-repeatable";
 /// The entries of a run's metadata that its calls and children inherit.
 const INHERITED: [&str; 4] = [PRINCIPAL_ENTRY, "traceparent", "tracestate", "baggage"];
 
-/// Gives an operation a new ticket, and returns it.
-fn new_ticket(state: &mut RunState, at: usize) -> String {
-    let pending = &mut state.waiting.0[at];
-    pending.ticket = format!("{}-{}-{}", state.token, pending.number, pending.attempts);
-    pending.ticket.clone()
+/// Returns the ticket for an operation's next attempt.
+fn new_ticket(state: &RunState, at: usize) -> String {
+    let pending = &state.waiting.0[at];
+    format!("{}-{}-{}", state.token, pending.number, pending.attempts)
 }
 
 pub(super) fn limiter_of(cx: &Context<'_>, limit: &FlowLimit) -> Address {
@@ -61,8 +61,13 @@ pub(super) fn release_permit(
         }
     };
     if let Some(at) = state.permits.iter().position(matches) {
-        let Waiter { actor, ticket } = state.permits.remove(at);
-        cx.send(actor, &Message::Release(ticket));
+        let returned = ReturnedPermit {
+            permit: state.permits.remove(at),
+            token: state.token.clone(),
+            scope: name.rfind('/').map_or("", |end| &name[..=end]).to_owned(),
+            held: known.ended_at..=cx.now.wall,
+        };
+        state.returned_permits.add(cx, returned);
     }
 }
 
@@ -93,6 +98,7 @@ pub(super) fn send(
 ) {
     let ticket = new_ticket(state, at);
     let pending = &mut state.waiting.0[at];
+    pending.ticket.clone_from(&ticket);
     pending.attempts += 1;
     pending.state = Phase::Waiting;
     let given = call.target.clone().unwrap_or_default();

@@ -158,6 +158,7 @@ fn count_attempt(
     pending.execution = if step.sends_updates { execution } else { 0 };
     pending.nonce.clone_from(&step.nonce);
     pending.disconnect = None;
+    pending.is_host_draining = false;
     pending.timeout_ms = match step.timeout_ms {
         0 => limits::STEP_TIMEOUT_DEFAULT_MS,
         given => given.min(u32::MAX.into()),

@@ -26,6 +26,8 @@ pub(super) struct Straggler {
     token: String,
     execution: u32,
     attempt: u32,
+    /// When its operation began.
+    since: i64,
     /// True if the step has a compensation.
     pub(super) undo: bool,
     /// Until when compensations wait.
@@ -48,6 +50,7 @@ impl Straggler {
             token: token.to_owned(),
             execution: pending.execution,
             attempt: pending.attempts,
+            since: pending.since,
             undo: pending.undo,
             until: cx.now.after(pending.timeout_ms.max(limits::STEP_OVERRUN_WAIT_MIN_MS)),
             ..Self::default()
@@ -77,6 +80,16 @@ impl Stragglers {
     /// Returns the step, the attempt and the latest end of each wait for a straggler.
     pub fn awaited(&self) -> impl Iterator<Item = (&str, u32, i64)> {
         self.0.iter().filter(|it| it.lost_at.is_some()).map(|it| (&*it.name, it.attempt, it.until))
+    }
+
+    /// Returns the token, the name and the beginning of each awaited straggler's operation.
+    pub(super) fn running(&self) -> impl Iterator<Item = (&str, &str, i64)> {
+        self.0.iter().filter(|it| it.lost_at.is_some()).map(|it| (&*it.token, &*it.name, it.since))
+    }
+
+    /// Stops waiting for all stragglers.
+    pub(super) fn clear(&mut self, cx: &mut Context<'_>) {
+        self.0.drain(..).for_each(|mut it| it.release(cx));
     }
 
     /// Adds a stopped attempt, which takes over the operation's permit.
@@ -169,12 +182,18 @@ impl Stragglers {
         has_changed
     }
 
-    /// Forgets the stragglers whose end would change nothing.
-    pub(super) fn prune(&mut self, token: &str, operations: &Operations) {
+    /// Forgets the stragglers whose end would change nothing. `has_returned_permits` is true if permits wait for some.
+    pub(super) fn prune(
+        &mut self,
+        token: &str,
+        operations: &Operations,
+        has_returned_permits: bool,
+    ) {
         self.0.retain(|it| {
             let is_needed =
                 || it.undo || it.lost_at.is_some() || operations.position(&it.name).is_some();
-            it.permit.is_some() || it.token == token && is_needed()
+            let has_permit = it.permit.is_some() || has_returned_permits && it.lost_at.is_some();
+            has_permit || it.token == token && is_needed()
         });
     }
 }

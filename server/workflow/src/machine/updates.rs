@@ -6,14 +6,7 @@ use callboard_proto::host::v1::{StepReport, StepUpdate, StepUpdateResult, step_r
 use callboard_types::{ErrorKind, limits};
 use prost::Message as _;
 
-use super::{
-    execution::Execution,
-    foreign,
-    history::History,
-    lifecycle,
-    operations::Outcome::{Rejected, Uncertain},
-    reports,
-};
+use super::{execution::Execution, foreign, history::History, lifecycle, reports};
 use crate::{
     context::Context,
     journal::{Entry, Event},
@@ -154,10 +147,8 @@ fn on_unstarted(cx: &mut Context<'_>, state: &mut RunState, at: usize, nonce: &s
     pending.nonce.clear();
     pending.state = Phase::Ready;
     pending.attempts = pending.attempts.saturating_sub(1);
-    match pending.stop {
-        Some(stop) if pending.attempts == 0 => state.waiting.end(cx, at, Rejected(stop.error())),
-        Some(stop) => state.waiting.end(cx, at, Uncertain(stop.error())),
-        None => {}
+    if let Some(stop) = pending.stop {
+        state.waiting.end_stopped(cx, at, stop);
     }
     lifecycle::wake(cx, state);
 }
@@ -211,17 +202,21 @@ fn on_straggler(
         return result(!is_wanted, false);
     };
     let has_result = matches!(report.outcome, Some(Outcome::Value(_) | Outcome::InvalidResult(_)));
-    let may_compensate = !matches!(state.status, Status::Completed | Status::Terminated);
+    let may_compensate =
+        straggler.undo && !matches!(state.status, Status::Completed | Status::Terminated);
     let is_undecided =
         |at: &usize| report.outcome.is_some() && state.waiting.0[*at].state == Phase::Interrupted;
     if let Some(at) = operation.filter(|at| has_result || is_undecided(at)) {
         reports::apply(cx, &mut state.waiting, at, report, update.retry.as_ref());
-    } else if straggler.undo && may_compensate && update.token == state.token {
+    } else if (may_compensate || has_result) && update.token == state.token {
         let value = match report.outcome {
             Some(Outcome::Value(value)) => Some(Value(value)).filter(|it| it.check_size().is_ok()),
             _ => None,
         };
-        let undo = state.compensated && state.failed_from.is_some() && straggler.undo_at.is_none();
+        let undo = may_compensate
+            && state.compensated
+            && state.failed_from.is_some()
+            && straggler.undo_at.is_none();
         let entry =
             Entry { name: update.name, attempts: update.attempt, ..Entry::new(Event::EndedLate) };
         cx.record(Entry { value, undo, ..entry });

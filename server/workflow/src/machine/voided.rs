@@ -8,6 +8,10 @@ use crate::journal::{Entry, Event, Kind};
 /// Returns the numbers of those entries. Also marks the operations that the function need not request again, because it may
 /// take another path.
 pub(super) fn find(entries: &mut [Entry]) -> BTreeSet<u64> {
+    if !entries.iter().any(|it| matches!(it.event, Event::Retried | Event::Skipped | Event::Forked))
+    {
+        return BTreeSet::new();
+    }
     let mut retried_from = u64::MAX;
     let mut skipped_from = u64::MAX;
     let mut voided = BTreeSet::new();

@@ -160,7 +160,7 @@ impl Node {
                 let entries = Ok(log.cloned().collect());
                 actor.on_log(
                     env,
-                    LogResult { number: request.number, entries, memory: Vec::new() },
+                    LogResult { number: request.number, entries, state: None, memory: Vec::new() },
                     fx,
                 );
             }

@@ -168,9 +168,8 @@ impl Activation {
         let operation = match operation {
             AdminOperation::Deactivate if is_needed => AdminOperation::Checkpoint,
             AdminOperation::Delete | AdminOperation::Purge => {
-                // The run's parents, children and limiters must not wait for it.
                 self.step_workflow(env, fx, |actor, cx| {
-                    let _ = actor.run_mut().map(|run| run.terminate(cx, "it was deleted", ""));
+                    actor.run_mut().into_iter().for_each(|run| run.discard(cx));
                 });
                 operation
             }

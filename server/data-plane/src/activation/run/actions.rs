@@ -247,16 +247,16 @@ fn start_fork(
 ) -> Result<Repeats, CallError> {
     let request: Fork = argument(call)?;
     check_id(cx.actor[2]).and(check_id(&request.from))?;
-    let Some((_, journal)) = actor.source.take().filter(|_| actor.run().is_none()) else {
+    let Some((_, source)) = actor.source.take().filter(|_| actor.run().is_none()) else {
         let text =
             format!("the run {:?} already exists; choose another id for the fork", cx.actor[2]);
         return Err(CallError::new(ErrorKind::RunConflict, text));
     };
-    let journal = journal.map_err(|error| {
+    let source = source.map_err(|error| {
         let text = format!("the journal of the run {:?} cannot be read: {error}", request.from);
         CallError::new(ErrorKind::InvalidArgument, text)
     })?;
-    let (run, repeats) = fork(cx, (&request.from, journal), &request.before, seed)?;
+    let (run, repeats) = fork(cx, (&request.from, source), &request.before, seed)?;
     actor.role = Role::Run(run.into());
     Ok(repeats)
 }

@@ -83,7 +83,12 @@ fn a_reader_that_is_behind_gets_every_value_once_from_the_store_and_from_memory(
         {
             let number = stream.begin_read("k", range.clone()).unwrap().number;
             let entries = log.iter().filter(|it| range.contains(&it.position)).cloned().collect();
-            stream.on_log(LogResult { number, entries: Ok(entries), memory: Vec::new() });
+            stream.on_log(LogResult {
+                number,
+                entries: Ok(entries),
+                state: None,
+                memory: Vec::new(),
+            });
         }
         let page = page(&stream, after);
         received

@@ -1,0 +1,57 @@
+//! The request that reports the end of a function, or asks for a restart.
+
+use callboard_proto::host::v1::{
+    WorkflowFinish, WorkflowRequest, workflow_finish::Outcome, workflow_request::Request,
+};
+
+use super::{
+    compensation::{self, Compensation},
+    ending::End,
+    history::History,
+    host::HostLink,
+    lifecycle,
+};
+use crate::{
+    context::Context,
+    journal::Kind,
+    pending::Stop,
+    state::RunState,
+    value::{Failure, Value},
+};
+
+/// It waits until the replay is complete.
+#[derive(Debug)]
+pub(super) struct LastRequest(pub(super) WorkflowRequest);
+
+impl LastRequest {
+    /// Lets the host end its turn, or begins the compensation. For a restart, returns the end of the execution instead.
+    pub(super) fn apply(
+        self,
+        cx: &mut Context<'_>,
+        state: &mut RunState,
+        (history, host, compensation): (&History, &mut HostLink, &mut Compensation),
+    ) -> Option<End> {
+        let WorkflowRequest { index, request, .. } = self.0;
+        let has_ended = matches!(request, Some(Request::Finish(_)));
+        let failure = match request {
+            Some(Request::Finish(WorkflowFinish {
+                outcome: Some(Outcome::Failure(error)),
+                stack_trace,
+                error_class,
+            })) => Some(Failure::from(error).with_trace(stack_trace).with_class(error_class)),
+            _ if state.error.is_some() => None,
+            Some(Request::Restart(input)) => {
+                lifecycle::check_awaited(cx, state);
+                state.waiting.stop(cx, Stop::Abandoned, |it| it.kind != Kind::Child);
+                return Some(End::restart(Value(input)));
+            }
+            _ => {
+                host.respond(cx, index, None);
+                return None;
+            }
+        };
+        compensation::begin(cx, state, history, failure);
+        compensation.wait(index, has_ended);
+        None
+    }
+}
