@@ -164,7 +164,18 @@ def test_the_attempt_of_a_dead_endpoint_is_counted_and_retried(execution):
     while (response := ask(turns.get(timeout=TIMEOUT), 0, name="s", step={}))["status"] == 410:
         pass
     assert response["attempt"]["number"] == 2
-    assert callback(first, "attempt", name="s", number=1)[0] == 410
+
+
+def test_a_body_that_outlives_its_connection_is_reported_again(node, execution):
+    turns, results = execution
+    first = turns.get(timeout=TIMEOUT)
+    ask(first, 0, name="s", step={})
+    results.put(b"")
+    second = turns.get(timeout=TIMEOUT)
+    assert callback(first, "attempt", name="s", number=1)[0] == 200
+    assert ask(first, 1, name="s", report={"value": 7})["status"] == 410
+    eventually(lambda: not node.call("T/r/status")["waiting"])
+    assert ask(second, 0, name="s", step={})["value"] == 7
 
 
 def test_a_result_counts_after_the_proxy_has_closed_its_turn(node, execution):

@@ -20,6 +20,8 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(30);
 const LATE_REPORT_TIMEOUT: Duration = Duration::from_hours(1);
 /// How long a body that outlasts its report counts as running after its last request.
 const ALIVE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a body can still be reported after the turn's connection has closed. This is a step's default timeout.
+const LOST_TIMEOUT: Duration = Duration::from_mins(5);
 
 /// The body of a POST to `CALLBACK_URL/attempt`.
 #[derive(Deserialize)]
@@ -53,8 +55,8 @@ struct State {
     unreported: HashMap<String, Arc<Attempt>>,
     /// These, and the bodies that outlast their report, by name and number.
     running: HashMap<(String, u32), Arc<Attempt>>,
-    /// The stopped attempts that were not reported in time, by name.
-    overdue: HashMap<String, RunningAttempt>,
+    /// The stopped attempts that were not reported in time, by their names.
+    overdue: Vec<String>,
 }
 
 struct Attempt {
@@ -90,13 +92,39 @@ impl Attempts {
             if !attempt.supervise(&requests).await {
                 attempts.0.send_modify(|state| {
                     state.unreported.remove(&name);
-                    state.overdue.insert(name.clone(), attempt.raw.clone());
+                    state.overdue.push(name);
                 });
                 if timeout(LATE_REPORT_TIMEOUT, attempt.raw.ended()).await.is_err() {
                     attempt.raw.forget();
                 }
             }
-            attempts.0.send_modify(|state| drop(state.running.remove(&(name, number))));
+            if attempt.is_lost() {
+                sleep(LOST_TIMEOUT).await;
+            }
+            attempts.remove(&attempt);
+        });
+    }
+
+    fn remove(&self, attempt: &Arc<Attempt>) {
+        self.0.send_modify(|state| state.running.retain(|_, it| !Arc::ptr_eq(it, attempt)));
+    }
+
+    /// Reports the step's lost attempt again, if it has one. Its body has outlived the turn's connection.
+    fn resume(self: &Arc<Self>, name: &str) {
+        let mut resumed = None;
+        self.0.send_modify(|state| {
+            let lost = state.running.iter_mut().find(|(key, it)| key.0 == name && it.is_lost());
+            if let Some((_, attempt)) = lost {
+                let phase = watch::Sender::new(Phase::Reported);
+                *attempt = Arc::new(Attempt { raw: attempt.raw.resume(), phase });
+                resumed = Some(Arc::clone(attempt));
+            }
+        });
+        let Some(attempt) = resumed else { return };
+        let attempts = Arc::clone(self);
+        tokio::spawn(async move {
+            attempt.follow_body().await;
+            attempts.remove(&attempt);
         });
     }
 
@@ -124,15 +152,19 @@ impl Attempts {
         });
     }
 
-    /// Ends the step's attempt if it is overdue.
-    pub(super) fn on_late_report(&self, name: &str, report: proto::StepReport) {
-        if let Some(attempt) = self.0.borrow().overdue.get(name) {
-            attempt.end(report);
+    /// Ends the step's attempt if it is overdue or lost.
+    pub(super) fn on_late_report(self: &Arc<Self>, name: &str, report: proto::StepReport) {
+        self.resume(name);
+        let state = self.0.borrow();
+        let attempts = state.running.iter().filter(|(key, _)| key.0 == name);
+        if let Some((_, latest)) = attempts.max_by_key(|(key, _)| key.1) {
+            latest.raw.end(report);
         }
     }
 
     /// Returns false if the attempt is not running.
-    pub(super) fn on_update(&self, update: AttemptUpdate) -> Result<bool, String> {
+    pub(super) fn on_update(self: &Arc<Self>, update: AttemptUpdate) -> Result<bool, String> {
+        self.resume(&update.name);
         let Some(attempt) = self.0.borrow().running.get(&(update.name, update.number)).cloned()
         else {
             return Ok(false);
@@ -169,11 +201,15 @@ impl Attempts {
     pub(super) async fn overdue(&self) -> String {
         let mut state = self.0.subscribe();
         let state = state.wait_for(|it| !it.overdue.is_empty() && it.unreported.is_empty()).await;
-        state.ok().and_then(|it| it.overdue.keys().next().cloned()).unwrap_or_default()
+        state.ok().and_then(|it| it.overdue.first().cloned()).unwrap_or_default()
     }
 }
 
 impl Attempt {
+    fn is_lost(&self) -> bool {
+        *self.phase.borrow() == Phase::Lost
+    }
+
     /// Follows the attempt until its body has ended or is lost. Returns false if its report is overdue.
     async fn supervise(&self, requests: &Requests) -> bool {
         let mut phase = self.phase.subscribe();
@@ -182,17 +218,23 @@ impl Attempt {
             _ = phase.wait_for(|it| matches!(it, Phase::Reported | Phase::Lost)) => {}
             () = self.pass_on_stop(requests) => return false,
         }
+        self.follow_body().await;
+        true
+    }
+
+    /// Waits until a body that outlasts its report has ended, or has gone silent.
+    async fn follow_body(&self) {
+        let mut phase = self.phase.subscribe();
         while *phase.borrow_and_update() == Phase::Reported {
             tokio::select! {
                 biased;
-                _ = self.raw.ended() => return true,
+                _ = self.raw.ended() => return,
                 request = timeout(ALIVE_TIMEOUT, phase.changed()) => if request.is_err() {
                     break;
                 },
             }
         }
         self.raw.forget();
-        true
     }
 
     /// Answers the watch after a stop, which the node cannot do once the turn is over. Returns when the report is overdue.

@@ -186,6 +186,15 @@ impl RunningAttempt {
         self.0.forgotten.cancel();
     }
 
+    /// Begins the updates of a forgotten attempt again, because its body was not lost after all.
+    #[must_use]
+    pub fn resume(&self) -> Self {
+        let StepUpdate { name, attempt, retry, .. } = &self.0.identity;
+        let resumed = self.0.turn.begin_attempt(name, *attempt, retry.clone());
+        resumed.detach();
+        resumed
+    }
+
     /// Like [`TurnHandle::write_stream`], but keeps trying until the attempt is stopped, also after the turn.
     pub async fn write_stream(
         &self,
