@@ -119,7 +119,9 @@ pub(crate) fn to_display_json_with(
 ) -> Json {
     let decoded = match media_type(payload).as_str() {
         "" => Some(Json::Null),
-        JSON => std::str::from_utf8(&payload.data).ok().and_then(|text| Json::parse(text).ok()),
+        kind if kind == JSON || kind.ends_with("+json") => {
+            std::str::from_utf8(&payload.data).ok().and_then(|text| Json::parse(text).ok())
+        }
         "application/protobuf" => find(&payload.type_url).and_then(|it| from_protobuf(payload, it)),
         _ => None,
     };

@@ -69,7 +69,11 @@ impl Value {
     pub(crate) fn check_size(&self) -> Result<(), String> {
         let size = self.0.data.len();
         let limit = limits::PAYLOAD_BYTES_MAX;
-        if size <= limit && self.size() <= (size + limits::IMPORT_TYPE_BYTES_MAX) as u64 {
+        let type_limit = limits::IMPORT_TYPE_BYTES_MAX;
+        if self.size() > (size + type_limit) as u64 {
+            return Err(format!("its content type and type URL have more than {type_limit} bytes"));
+        }
+        if size <= limit {
             return Ok(());
         }
         Err(format!(
