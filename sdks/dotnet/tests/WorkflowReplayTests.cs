@@ -1,10 +1,9 @@
+using static Callboard.Tests.InlineWorkflow;
+
 namespace Callboard.Tests;
 
 internal static class WorkflowReplayTests
 {
-    private static readonly TimeSpan Day = TimeSpan.FromDays(1);
-    private static readonly WorkflowRef<string, string> Ref = new(nameof(Function));
-
     public static async Task ACancelledWaitLeavesTheSignal()
     {
         await using var node = await StartAsync(async (wf, _) =>
@@ -35,10 +34,10 @@ internal static class WorkflowReplayTests
         await Run(node).SignalAsync("paid", "card");
         await node.AdvanceAsync(2 * Day);
         Equal("card", await Run(node).ResultAsync());
-        Contains("has replaced it", await WarningsAsync(node));
+        Contains("OVERLAPPING_WAITS", await WarningsAsync(node));
     }
 
-    public static async Task APolledLoserOfWhenAnyReceivesItsSignalAndALaterWaitWarns()
+    public static async Task APolledLoserOfWhenAnyReceivesItsSignal()
     {
         await using var node = await StartAsync(async (wf, _) =>
         {
@@ -51,11 +50,9 @@ internal static class WorkflowReplayTests
         });
         await node.SettleAsync();
         await Run(node).SignalAsync("paid", "card");
-        await node.SettleAsync();
-        Equal("", await WarningsAsync(node));
         await node.AdvanceAsync(3 * Day);
         Equal("card", await Run(node).ResultAsync());
-        Contains("may have missed a signal", await WarningsAsync(node));
+        Equal("", await WarningsAsync(node));
     }
 
     public static async Task ANativeSleepInAParallelBranchOnlyWarns()
@@ -65,7 +62,7 @@ internal static class WorkflowReplayTests
             async Task PayLate()
             {
                 await Task.Delay(300);
-                await wf.TellAsync("pay", wf.Actor(nameof(Function), wf.Id).Call<object?>("signal.paid", "card"));
+                await wf.TellAsync("pay", wf.Actor(Ref.Name, wf.Id).Call<object?>("signal.paid", "card"));
             }
             var payment = wf.SignalAsync<string>("paid");
             await Task.WhenAll(payment, PayLate());
@@ -115,8 +112,10 @@ internal static class WorkflowReplayTests
     {
         await using var node = await StartAsync(async (wf, _) =>
         {
-            using var source = new CancellationTokenSource(TimeSpan.FromSeconds(2));
-            return await wf.WithCancellation(source.Token).SignalAsync<string>("paid");
+            using var source = new CancellationTokenSource();
+            var payment = wf.WithCancellation(source.Token).SignalAsync<string>("paid");
+            source.CancelAfter(TimeSpan.FromSeconds(2));
+            return await payment;
         });
         await Throws<CallboardException>("CancellationTokenSource", () => Run(node).ResultAsync());
     }
@@ -164,22 +163,6 @@ internal static class WorkflowReplayTests
         Equal(new("completed", 12), await run.WatchAsync<int>().LastAsync());
         Equal(12, await run.CustomStatusAsync<int>());
         Equal("ada", await run.ResultAsync());
-    }
-
-    private static async Task<TestNode> StartAsync(Func<WorkflowContext, string, Task<string>> function)
-    {
-        var node = await TestNode.StartAsync(new ActorHost { Log = _ => { } }.Add(() => new Function(function)), alwaysReplay: true);
-        await Run(node).StartAsync("");
-        return node;
-    }
-
-    private static WorkflowRun<string, string> Run(TestNode node) => node.Client.Workflow(Ref, "run");
-
-    private static async Task<string> WarningsAsync(TestNode node) => string.Concat((await Run(node).StatusAsync()).Warnings);
-
-    private sealed class Function(Func<WorkflowContext, string, Task<string>> function) : Workflow<string, string>
-    {
-        public override Task<string> RunAsync(WorkflowContext wf, string input) => function(wf, input);
     }
 
     private sealed class DeclinedException(int amount) : ActorException("DECLINED", "The bank declined.")

@@ -31,7 +31,7 @@ internal sealed class AttemptRunner(Execution execution, Callbacks callbacks, Ac
         };
         var report = Task.Run(() => ReportAsync(body, attempt));
         await Execution.ObserveAsync(report.WaitAsync(WatchDelay));
-        if (!report.IsCompleted && WatchAsync() is var watch && await Task.WhenAny(report, watch) == watch)
+        if (!report.IsCompleted && WatchAsync(abort.Token) is var watch && await Task.WhenAny(report, watch) == watch)
         {
             var stopped = Task.WhenAll(report, Execution.ObserveAsync(abort.CancelAsync()));
             await Execution.ObserveAsync(stopped.WaitAsync(await watch));
@@ -44,12 +44,15 @@ internal sealed class AttemptRunner(Execution execution, Callbacks callbacks, Ac
         return new { Running = true };
     }
 
-    private Task<TimeSpan> WatchAsync()
+    /// <summary>Waits until the attempt must stop, and returns the time that its body gets.</summary>
+    private Task<TimeSpan> WatchAsync(CancellationToken aborted)
     {
         var stop = new TaskCompletionSource<TimeSpan>(TaskCreationOptions.RunContinuationsAsynchronously);
+        // No response arrives after the turn, but a body that outlives the turn must still be reported.
+        aborted.Register(() => stop.TrySetResult(WatchDelay));
         execution.Requests.Send(new(name, "watch", new { }), response =>
         {
-            stop.SetResult(TimeSpan.FromMilliseconds(response.StopWithinMs));
+            stop.TrySetResult(TimeSpan.FromMilliseconds(response.StopWithinMs));
             return null;
         });
         return stop.Task;

@@ -1,8 +1,10 @@
 namespace Callboard;
 
 /// <summary>Runs the code of one execution on one thread at a time, and hands over an outcome only when all branches wait.</summary>
-internal sealed class BranchScheduler(ReplayGuard guard, Action onSettled) : TaskScheduler
+internal sealed class BranchScheduler(ReplayGuard guard, BranchMonitor monitor, Action onSettled) : TaskScheduler
 {
+    private static readonly TimeSpan BlockingCheckInterval = TimeSpan.FromSeconds(5);
+
     [ThreadStatic]
     private static BranchScheduler? _running;
 
@@ -10,6 +12,7 @@ internal sealed class BranchScheduler(ReplayGuard guard, Action onSettled) : Tas
     private readonly Dictionary<long, Func<Task>> _outcomes = [];
     private long _nextSequence;
     private bool _isPumping;
+    private volatile RunningTask? _active;
 
     /// <summary>The guard of the execution whose code the current thread runs.</summary>
     public static ReplayGuard? RunningGuard => _running?.Guard;
@@ -26,6 +29,22 @@ internal sealed class BranchScheduler(ReplayGuard guard, Action onSettled) : Tas
     /// <summary>Runs the outcome at its place in the sequence. Nothing else runs until its task has completed.</summary>
     public void Deliver(long sequence, Func<Task> outcome) => Change(() => _outcomes[sequence] = outcome);
 
+    /// <summary>Warns if two checks in a row find the same task blocked. A read of a pending operation's Result never ends.</summary>
+    public Timer WatchForBlocking()
+    {
+        RunningTask? previous = null;
+        void Check(object? state)
+        {
+            var blocked = _active is { } active && active.Thread.ThreadState.HasFlag(ThreadState.WaitSleepJoin) ? active : null;
+            if (blocked is not null && blocked == previous)
+            {
+                guard.OnBlockedThread();
+            }
+            previous = blocked;
+        }
+        return new(Check, null, BlockingCheckInterval, BlockingCheckInterval);
+    }
+
     protected override void QueueTask(Task task)
     {
         if (!IsCurrent && task.AsyncState != this)
@@ -35,7 +54,7 @@ internal sealed class BranchScheduler(ReplayGuard guard, Action onSettled) : Tas
         Change(() => _runnable.Enqueue(task));
     }
 
-    protected override bool TryExecuteTaskInline(Task task, bool taskWasPreviouslyQueued) => IsCurrent && TryExecuteTask(task);
+    protected override bool TryExecuteTaskInline(Task task, bool taskWasPreviouslyQueued) => IsCurrent && monitor.Execute(task, TryExecuteTask);
 
     protected override IEnumerable<Task>? GetScheduledTasks() => null;
 
@@ -62,9 +81,9 @@ internal sealed class BranchScheduler(ReplayGuard guard, Action onSettled) : Tas
                 await outcome!().ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
                 continue;
             }
-            _running = this;
-            TryExecuteTask(task);
-            _running = null;
+            (_running, _active) = (this, new(task, Thread.CurrentThread));
+            monitor.Execute(task, TryExecuteTask);
+            (_running, _active) = (null, null);
         }
     }
 
@@ -78,4 +97,6 @@ internal sealed class BranchScheduler(ReplayGuard guard, Action onSettled) : Tas
             return _isPumping;
         }
     }
+
+    private sealed record RunningTask(Task Task, Thread Thread);
 }

@@ -3,48 +3,38 @@ using System.Runtime.CompilerServices;
 
 namespace Callboard;
 
-/// <summary>Stores the class and the fields of an application's exception, and creates an equal exception in a replay.</summary>
+/// <summary>Stores the class, fields and causes of an application's exception, and creates an equal exception in a replay.</summary>
 internal static class ErrorClasses
 {
     private const int BytesMax = 16 << 10;
     private const int MessageLengthMax = 1024;
+
+    /// <summary>How deeply inner exceptions can nest.</summary>
+    private const int DepthMax = 5;
     private const BindingFlags OwnMembers = BindingFlags.Instance | BindingFlags.Public | BindingFlags.NonPublic | BindingFlags.DeclaredOnly;
 
+    /// <summary>The message without the text that a class such as ArgumentException appends, and would append again.</summary>
+    private static readonly FieldInfo? PlainMessage = typeof(Exception).GetField("_message", OwnMembers);
+    private static readonly Type[] BaseClasses = [typeof(Exception), typeof(AggregateException), typeof(CallboardException)];
     private static readonly ConditionalWeakTable<Exception, CallboardException> Wrappers = [];
 
     /// <summary>Returns the operation's error for an exception that is one, or is the inner exception of one.</summary>
     public static CallboardException? OperationError(Exception error) => Wrappers.TryGetValue(error, out var wrapper) ? wrapper : error as CallboardException;
 
-    /// <summary>Returns null for the SDK's own classes. Omits the fields that JSON cannot hold, or that are too large.</summary>
+    /// <summary>Returns null for the SDK's own classes. Omits the parts that JSON cannot hold, or that are too large.</summary>
     public static string? Describe(Exception error)
     {
         if (error.GetType().Assembly == typeof(ErrorClasses).Assembly)
         {
             return error.InnerException is { } inner && OperationError(inner) == error ? Describe(inner) : null;
         }
-        var description = new Description(error.GetType().FullName, error.Message[..Math.Min(error.Message.Length, MessageLengthMax)], []);
-        foreach (var field in Fields(error.GetType()))
-        {
-            try
-            {
-                description.Fields[field.Name] = JsonCodec.Write(field.GetValue(error), field.FieldType, field.Name);
-            }
-            catch (JsonException)
-            {
-                continue;
-            }
-            if (Protocol.Encode(description).Length > BytesMax)
-            {
-                description.Fields.Remove(field.Name);
-            }
-        }
-        return JsonSerializer.Serialize(description, Protocol.Options);
+        return JsonSerializer.Serialize(Describe(error, depth: 0), Protocol.Options);
     }
 
     /// <summary>Returns a subclass of ActorException itself. Any other exception becomes the inner exception of the plain error.</summary>
     public static CallboardException Restore(Failure failure, string? text)
     {
-        var own = string.IsNullOrEmpty(text) ? null : TryCreate(failure, text);
+        var own = string.IsNullOrEmpty(text) ? null : Try(() => Create(JsonSerializer.Deserialize<Description>(text, Protocol.Options)!, failure));
         var error = failure.ToException(own);
         if (own is not null && own != error)
         {
@@ -53,36 +43,128 @@ internal static class ErrorClasses
         return error;
     }
 
-    private static Exception? TryCreate(Failure failure, string text)
+    private static Description Describe(Exception error, int depth)
+    {
+        var message = PlainMessage?.GetValue(error) as string ?? error.Message;
+        var description = new Description(error.GetType().FullName, message[..Math.Min(message.Length, MessageLengthMax)])
+        {
+            Assembly = error.GetType().Assembly.GetName().Name,
+            HResult = error.HResult,
+            Failure = depth > 0 && error is CallboardException ? Failure.Of(error) : null,
+        };
+        foreach (var field in Fields(error.GetType()))
+        {
+            if (Encode(field.Name, field.GetValue(error), field.FieldType) is { } json)
+            {
+                description.AddIfItFits(description.Fields, field.Name, json);
+            }
+        }
+        foreach (var key in error.Data.Keys.OfType<string>())
+        {
+            if (error.Data[key] is { } value && value.GetType() is { Namespace: nameof(System) } type && Encode(key, value, type) is { } json)
+            {
+                description.AddIfItFits(description.Data, key, new(type.ToString(), json));
+            }
+        }
+        var causes = (error as AggregateException)?.InnerExceptions.ToArray() ?? (error.InnerException is { } inner ? [inner] : []);
+        foreach (var cause in depth < DepthMax ? causes : [])
+        {
+            description.Causes.Add(Describe(cause, depth + 1));
+            if (!description.Fits())
+            {
+                description.Causes.RemoveAt(description.Causes.Count - 1);
+                break;
+            }
+        }
+        return description;
+    }
+
+    private static Exception? Create(Description description, Failure? failure)
+    {
+        if (FindClass(description) is not { } type || type == typeof(CallboardException))
+        {
+            return null;
+        }
+        var causes = description.Causes.Select(CreateCause).OfType<Exception>().ToArray();
+        // Only the constructor of a base class runs, because the arguments of the others are unknown.
+        var error = (Exception)RuntimeHelpers.GetUninitializedObject(type);
+        _ = error switch
+        {
+            ActorException => typeof(ActorException).GetConstructors().Single().Invoke(error, [failure!.Reason, failure.Message, (ErrorCode)failure.Code]),
+            AggregateException => typeof(AggregateException).GetConstructor([typeof(string), typeof(Exception[])])!.Invoke(error, [description.Message, causes]),
+            _ => typeof(Exception).GetConstructor([typeof(string), typeof(Exception)])!.Invoke(error, [description.Message, causes.FirstOrDefault()]),
+        };
+        error.HResult = description.HResult;
+        foreach (var field in Fields(type).Where(it => description.Fields.ContainsKey(it.Name)))
+        {
+            field.SetValue(error, JsonCodec.Read(description.Fields[field.Name], field.FieldType, field.Name));
+        }
+        foreach (var (key, entry) in description.Data)
+        {
+            error.Data[key] = JsonCodec.Read(entry.Value, typeof(object).Assembly.GetType(entry.Class) ?? typeof(object), key);
+        }
+        return error;
+    }
+
+    /// <summary>Assemblies load on first use, so a process that has not run the step may have to load the exception's assembly.</summary>
+    private static Type? FindClass(Description description)
+    {
+        Type? In(Assembly assembly) => assembly.GetType(description.DotnetClass!) is { } type && type.IsAssignableTo(typeof(Exception)) ? type : null;
+        return description.DotnetClass is null
+            ? null
+            : AppDomain.CurrentDomain.GetAssemblies().Select(In).FirstOrDefault(type => type is not null)
+                ?? In(Assembly.Load(new AssemblyName { Name = description.Assembly }));
+    }
+
+    private static Exception? CreateCause(Description description)
+    {
+        var own = Try(() => Create(description, description.Failure));
+        return description.Failure?.ToException(own) ?? own;
+    }
+
+    /// <summary>Returns null if JSON cannot hold a value, another SDK has written the description, or the class has changed.</summary>
+    private static T? Try<T>(Func<T?> convert)
     {
         try
         {
-            if (JsonSerializer.Deserialize<Description>(text, Protocol.Options) is not { DotnetClass: { } name } description
-                || AppDomain.CurrentDomain.GetAssemblies().Select(it => it.GetType(name)).FirstOrDefault(typeof(Exception).IsAssignableFrom) is not { } type)
-            {
-                return null;
-            }
-            // Only the constructor of a base class runs, because the arguments of the others are unknown.
-            var error = (Exception)RuntimeHelpers.GetUninitializedObject(type);
-            _ = error is ActorException
-                ? typeof(ActorException).GetConstructors().Single().Invoke(error, [failure.Reason, failure.Message, (ErrorCode)failure.Code])
-                : typeof(Exception).GetConstructor([typeof(string)])!.Invoke(error, [description.Message]);
-            foreach (var field in Fields(type).Where(it => description.Fields.ContainsKey(it.Name)))
-            {
-                field.SetValue(error, JsonCodec.Read(description.Fields[field.Name], field.FieldType, field.Name));
-            }
-            // Its inner exceptions are not stored, and its members fail without them.
-            return error is AggregateException ? null : error;
+            return convert();
         }
-        catch (Exception error) when (error is JsonException or ArgumentException or MemberAccessException or IOException)
+        catch (Exception error) when (error is JsonException or SystemException)
         {
-            // Another SDK has written the text, or the class has changed.
-            return null;
+            return default;
         }
     }
 
-    private static IEnumerable<FieldInfo> Fields(Type type) =>
-        type == typeof(Exception) || type == typeof(ActorException) ? [] : type.GetFields(OwnMembers).Concat(Fields(type.BaseType!));
+    private static JsonElement? Encode(string name, object? value, Type type) => Try<JsonElement?>(() =>
+    {
+        var json = Credentials.Redact(name, JsonCodec.Write(value, type, name));
+        // A redacted text may not be valid for its type.
+        JsonCodec.Read(json, type, name);
+        return json;
+    });
 
-    private sealed record Description(string? DotnetClass, string Message, Dictionary<string, JsonElement> Fields);
+    private static IEnumerable<FieldInfo> Fields(Type type) => BaseClasses.Contains(type) ? [] : type.GetFields(OwnMembers).Concat(Fields(type.BaseType!));
+
+    private sealed record DataEntry(string Class, JsonElement Value);
+
+    private sealed record Description(string? DotnetClass, string Message)
+    {
+        public string? Assembly { get; init; }
+        public int HResult { get; init; }
+        public Failure? Failure { get; init; }
+        public Dictionary<string, JsonElement> Fields { get; init; } = [];
+        public Dictionary<string, DataEntry> Data { get; init; } = [];
+        public List<Description> Causes { get; init; } = [];
+
+        public bool Fits() => Protocol.Encode(this).Length <= BytesMax;
+
+        public void AddIfItFits<T>(Dictionary<string, T> entries, string name, T value)
+        {
+            entries[name] = value;
+            if (!Fits())
+            {
+                entries.Remove(name);
+            }
+        }
+    }
 }

@@ -45,6 +45,7 @@ internal sealed class Execution(Turn turn, Callbacks callbacks, Action<string, E
         try
         {
             ReplayGuard.ListenForTimers();
+            using var watchdog = Requests.Scheduler.WatchForBlocking();
             return await Requests.Scheduler.Start(() => FinishAsync(function)).Unwrap().WaitAsync(callbacks.Token).ConfigureAwait(false);
         }
         catch (OperationCanceledException) when (callbacks.Token.IsCancellationRequested)
@@ -72,6 +73,7 @@ internal sealed class Execution(Turn turn, Callbacks callbacks, Action<string, E
             {
                 return response;
             }
+            RaceBranch.Leave();
             await _compensations[order.Of](order);
         }
     }

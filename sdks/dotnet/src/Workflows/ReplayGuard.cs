@@ -5,11 +5,16 @@ using System.Diagnostics.Tracing;
 namespace Callboard;
 
 /// <summary>Reports the code of an execution that a replay may not repeat.</summary>
-internal sealed class ReplayGuard(RequestChannel requests)
+internal sealed class ReplayGuard(RequestChannel requests, Action<string, Exception?> log)
 {
     private const string ForeignWait = "FOREIGN_WAIT";
     private const string NativeConcurrency = "NATIVE_CONCURRENCY";
     private const string OverlappingWaits = "OVERLAPPING_WAITS";
+    private const string OuterHandle = "OUTER_HANDLE";
+    private const string UnreadException = "UNREAD_EXCEPTION";
+    private const string ArgumentsChanged = "ARGUMENTS_CHANGED";
+    private const string ThreadPoolWaits = "I/O or of the thread pool (such as Task.Run, Task.WhenEach, ReadAllAsync, RunContinuationsAsynchronously "
+        + "or ConfigureAwait(false))";
     private const string TimerClass = "TimerQueue";
     private const string Remedy = "depends on an event that a replay cannot repeat. Use SleepAsync, RaceAsync or the operation's timeout, or a step.";
 
@@ -39,7 +44,7 @@ internal sealed class ReplayGuard(RequestChannel requests)
         }
         else if (isTimer || !_warned.ContainsKey(NativeConcurrency))
         {
-            Warn(ForeignWait, () => $"An await of {(isTimer ? "Task.Delay" : "Task.Run, of I/O or of code with ConfigureAwait(false)")} {Remedy}");
+            Warn(ForeignWait, () => $"An await of {(isTimer ? "Task.Delay" : ThreadPoolWaits)} {Remedy}");
         }
     }
 
@@ -57,6 +62,27 @@ internal sealed class ReplayGuard(RequestChannel requests)
         + "Outside a step, avoid Task.Run, Parallel, CancelAsync and ConfigureAwait(false).");
 
     public void OnOverlap(string problem) => Warn(OverlappingWaits, () => $"{problem} Use RaceAsync or the signal's timeout, or cancel the loser.");
+
+    public void OnBlockedThread() => Warn(ForeignWait, () =>
+        "The function blocks its thread, so no operation can end. Replace .Result, .Wait() or Thread.Sleep with an await, or move the code into a step.");
+
+    public void OnLosingReader(string prefix) => Warn(OverlappingWaits, () =>
+        $"The branch {prefix.TrimEnd('/')} has lost its race, but still waits on a channel, and can take an item. "
+        + "Wait with the handle that the branch receives, or cancel the wait after the race.");
+
+    public void OnOuterHandle(string operation, string prefix) => Warn(OuterHandle, () =>
+        $"The operation {operation} continues although its branch {prefix.TrimEnd('/')} has lost a race. Use the handle that the branch receives.");
+
+    public void OnChangedArgument(string step) => Warn(ArgumentsChanged, () =>
+        $"The argument of the step {step} cannot be copied, and has changed while the step ran. A replay skips the step, so return the new value instead.");
+
+    /// <summary>Callers see warnings, so only the log has the exception's message.</summary>
+    public void OnUnreadException(Exception error) => Warn(UnreadException, () =>
+    {
+        log("A branch of the workflow threw an exception that nothing has awaited.", error);
+        return $"A branch threw {error.GetType().Name} at {ApplicationCall(new(error, fNeedFileInfo: true)).Place}, and no await has received it. "
+            + "The host's log has the details.";
+    });
 
     /// <summary>Blocks the run, and returns true, if a native timer has won a race that an operation would win in a replay.</summary>
     public bool BlocksNextOperation()
@@ -88,10 +114,10 @@ internal sealed class ReplayGuard(RequestChannel requests)
     }
 
     /// <summary>Returns the method of the runtime or the SDK that the application has called, and the place of that call.</summary>
-    private static (string Method, string Place) ApplicationCall()
+    private static (string Method, string Place) ApplicationCall(StackTrace? stack = null)
     {
         var called = "";
-        foreach (var frame in new StackTrace(fNeedFileInfo: true).GetFrames())
+        foreach (var frame in (stack ?? new(fNeedFileInfo: true)).GetFrames())
         {
             if (frame.GetMethod() is not { DeclaringType: { } type } method)
             {

@@ -31,7 +31,6 @@ internal sealed class RequestChannel
 
     private readonly Callbacks _callbacks;
     private readonly Action<string, Exception?> _log;
-    private readonly ReplayGuard _guard;
     private int _requests;
     private int _pending;
     private int _refusals;
@@ -42,13 +41,20 @@ internal sealed class RequestChannel
 
     public RequestChannel(Turn turn, Callbacks callbacks, Action<string, Exception?> log)
     {
-        (_callbacks, _log, _guard) = (callbacks, log, new(this));
-        Signals = new(this, _guard);
-        Scheduler = new(_guard, Signals.Review);
+        (_callbacks, _log, Guard) = (callbacks, log, new(this, log));
+        Signals = new(this, Guard);
+        Branches = new(Guard);
+        Scheduler = new(Guard, Branches, () =>
+        {
+            Signals.Review();
+            Branches.Review();
+        });
         IsExtended = turn.Execution!.ProtocolMinor >= ExtendedMinor;
     }
 
     public BranchScheduler Scheduler { get; }
+    public BranchMonitor Branches { get; }
+    public ReplayGuard Guard { get; }
     public SignalWaits Signals { get; }
 
     /// <summary>Whether the proxy accepts the requests and fields of protocol version 1.5.</summary>
@@ -68,6 +74,7 @@ internal sealed class RequestChannel
         {
             return Interlocked.Increment(ref _refusals) > RefusalsMax ? outcome.Task : Task.FromResult(operation.Stopped());
         }
+        Branches.OnOperation(operation, outcome.Task);
         Interlocked.Increment(ref _pending);
         var pending = new Pending(operation, outcome, Scheduler.IsCurrent ? null : NativeCaller.Current);
         Send(operation, response => OnResponse(pending, response));
@@ -80,7 +87,7 @@ internal sealed class RequestChannel
     /// <summary>Blocks the run if a timer cancels the token, because a replay would not see that.</summary>
     public void BlockOnExpiry(CancellationToken token)
     {
-        var registration = token.Register(_guard.OnCancellation);
+        var registration = token.Register(Guard.OnCancellation);
         _callbacks.Token.Register(() => registration.Unregister());
     }
 
@@ -117,9 +124,9 @@ internal sealed class RequestChannel
         }
         if (!Scheduler.IsCurrent)
         {
-            _guard.OnNativeCall($"The operation {operation.Name}");
+            Guard.OnNativeCall($"The operation {operation.Name}");
         }
-        return operation.Name == "" || !_guard.BlocksNextOperation();
+        return operation.Name == "" || !Guard.BlocksNextOperation();
     }
 
     private Func<Task>? OnResponse(Pending pending, WorkflowResponse response)
@@ -136,15 +143,20 @@ internal sealed class RequestChannel
 
     private Task HandOver(Pending pending, WorkflowResponse response)
     {
+        var hasSignal = pending.Operation.Kind == "signal" && response is { Error: null, TimedOut: false, Undo: null };
         if (Interlocked.Exchange(ref pending.HasEnded, true))
         {
-            if (pending.Operation.Kind == "signal" && response is { Error: null, TimedOut: false, Undo: null })
+            if (hasSignal)
             {
-                _guard.Block($"The cancellation of {pending.Operation.Name}, which had received its signal,");
+                Guard.Block($"The cancellation of {pending.Operation.Name}, which had received its signal,");
             }
             return Task.CompletedTask;
         }
         Interlocked.Decrement(ref _pending);
+        if (hasSignal)
+        {
+            Signals.BeforeReceipt(pending.Operation.Name);
+        }
         if (pending.Native is { } caller)
         {
             // The code continues within this task, up to its next await.
@@ -176,7 +188,7 @@ internal sealed class RequestChannel
         }
         else
         {
-            _guard.OnNativeCall($"The cancellation of {pending.Operation.Name}");
+            Guard.OnNativeCall($"The cancellation of {pending.Operation.Name}");
         }
     }
 
@@ -193,9 +205,13 @@ internal sealed class RequestChannel
             // One timer could expire during a pause of the whole process.
             await Task.Delay(IdleDelay).ConfigureAwait(false);
             await Task.Delay(IdleDelay).ConfigureAwait(false);
-            await Scheduler.Start(() => _mayMiss = true).ConfigureAwait(false);
+            await Scheduler.Start(() =>
+            {
+                Branches.ReportUnread();
+                return _mayMiss = true;
+            }).ConfigureAwait(false);
         }
-        AwaitIdleCheck(new { Number = (uint?)check.Number, ForeignWait = check.Quick ? null : _guard.PendingWait });
+        AwaitIdleCheck(new { Number = (uint?)check.Number, ForeignWait = check.Quick ? null : Guard.PendingWait });
     }
 
     private async Task PollAsync(int index, Operation operation, Func<WorkflowResponse, Func<Task>?> handle)

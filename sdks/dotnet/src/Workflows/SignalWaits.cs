@@ -1,5 +1,3 @@
-using System.Reflection;
-
 namespace Callboard;
 
 /// <summary>
@@ -8,33 +6,39 @@ namespace Callboard;
 /// </summary>
 internal sealed class SignalWaits(RequestChannel requests, ReplayGuard guard)
 {
-    /// <summary>No public member shows whether a task is awaited. If the runtime lacks this field, no wait is paused.</summary>
-    private static readonly FieldInfo? Continuations = typeof(Task).GetField("m_continuationObject", BindingFlags.Instance | BindingFlags.NonPublic);
-
     private readonly List<Wait> _waits = [];
 
     /// <summary>The signals for which the function has replaced a loser.</summary>
     private readonly HashSet<string> _replaced = [];
 
-    /// <summary>For each signal, the name of a loser that has received it.</summary>
-    private readonly Dictionary<string, string> _takenBy = [];
+    /// <summary>For each signal, a wait that has received it, and the task through which that wait had lost.</summary>
+    private readonly Dictionary<string, (string Name, Task Loser)> _takenBy = [];
 
     /// <summary>Whether losers are invisible, so that the node must look for them.</summary>
-    public static bool MayMissLosers => Continuations is null;
+    public static bool MayMissLosers => !TaskInspector.SeesContinuations;
 
-    /// <summary>Adds a wait. The function holds the task, which converts the response.</summary>
-    public Task<T> Add<T>(string name, string signal, Task<WorkflowResponse> response, Task<T> task)
+    /// <summary>Adds a wait, with the task that the function holds.</summary>
+    public Task<T> Add<T>(string name, string signal, Task<T> task)
     {
         lock (_waits)
         {
-            if (_takenBy.Remove(signal, out var loser))
-            {
-                guard.OnOverlap($"The wait {name} may have missed a signal, which {loser} received after it had lost a Task.WhenAny.");
-            }
             _waits.FindLast(it => it.Signal == signal && !it.Task.IsCompleted)?.HasNewSuccessor = true;
-            _waits.Add(new(name, signal, response, task));
+            _waits.Add(new(name, signal, task));
         }
         return task;
+    }
+
+    /// <summary>Called just before a wait receives its signal.</summary>
+    public void BeforeReceipt(string name)
+    {
+        lock (_waits)
+        {
+            if (_waits.Find(it => it.Name == name) is { } wait && LoserOf(wait) is { } loser)
+            {
+                TaskInspector.TrackReads(loser);
+                _takenBy[wait.Signal] = (name, loser);
+            }
+        }
     }
 
     /// <summary>Called when all branches wait.</summary>
@@ -42,11 +46,8 @@ internal sealed class SignalWaits(RequestChannel requests, ReplayGuard guard)
     {
         lock (_waits)
         {
-            foreach (var wait in _waits.Where(it => it.IsLoser && it.Response is { IsCompletedSuccessfully: true, Result.TimedOut: false }))
-            {
-                _takenBy[wait.Signal] = wait.Name;
-            }
             _waits.RemoveAll(wait => wait.Task.IsCompleted);
+            _waits.ForEach(CheckMissed);
             _waits.ForEach(Classify);
             foreach (var wait in _waits)
             {
@@ -60,12 +61,27 @@ internal sealed class SignalWaits(RequestChannel requests, ReplayGuard guard)
         }
     }
 
+    /// <summary>Returns the wait's own task, or that of an enclosing async method, if it has lost and nothing else reads the wait.</summary>
+    private static Task? LoserOf(Wait wait)
+    {
+        var outermost = TaskInspector.Dependents(wait.Task).Where(task => TaskInspector.Waiters(task) is []).ToList();
+        return outermost.TrueForAll(TaskInspector.HasLost) ? outermost.FirstOrDefault() : null;
+    }
+
+    private void CheckMissed(Wait wait)
+    {
+        // A loser that waits again is a listener, which misses nothing.
+        if (wait.IsNew && _takenBy.TryGetValue(wait.Signal, out var taken) && LoserOf(wait) is null
+            && (taken.Loser.IsCompleted ? !TaskInspector.WasRead(taken.Loser) : TaskInspector.HasLost(taken.Loser)))
+        {
+            guard.OnOverlap($"The wait {wait.Name} may have missed a signal, which {taken.Name} received after it had lost a Task.WhenAny.");
+        }
+        wait.IsNew = false;
+    }
+
     private void Classify(Wait wait)
     {
-        var continuations = Continuations?.GetValue(wait.Task);
-        var isAwaited = continuations is List<object?> list ? list.Exists(it => it is not null) : continuations is not null;
-        wait.IsLoser = wait.WasAwaited && !isAwaited;
-        wait.WasAwaited |= isAwaited;
+        wait.IsLoser = TaskInspector.HasLost(wait.Task);
         if (wait.IsLoser && wait.HasNewSuccessor && _replaced.Add(wait.Signal))
         {
             guard.OnOverlap($"The wait {wait.Name} has lost a Task.WhenAny, and a newer wait has replaced it. It receives no signal until it is awaited again.");
@@ -73,9 +89,9 @@ internal sealed class SignalWaits(RequestChannel requests, ReplayGuard guard)
         wait.HasNewSuccessor = false;
     }
 
-    private sealed record Wait(string Name, string Signal, Task<WorkflowResponse> Response, Task Task)
+    private sealed record Wait(string Name, string Signal, Task Task)
     {
-        public bool WasAwaited { get; set; }
+        public bool IsNew { get; set; } = true;
         public bool IsLoser { get; set; }
         public bool IsPaused { get; set; }
 

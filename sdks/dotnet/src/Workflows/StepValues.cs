@@ -34,20 +34,6 @@ internal static class StepValues
         return text.Length > ArgumentBytesMax ? JsonElement.Parse($"\"{Convert.ToHexString(SHA256.HashData(text))}\"") : JsonElement.Parse(text);
     }
 
-    /// <summary>Gives each attempt a copy of the argument if JSON keeps it exactly, because the body runs later, and not in a replay.</summary>
-    public static Func<StepAttempt, T> Bind<TArgument, T>(TArgument argument, Func<TArgument, StepAttempt, T> body)
-    {
-        try
-        {
-            var json = JsonCodec.Write(argument, typeof(TArgument), "argument", isState: true);
-            return attempt => body(typeof(TArgument) == typeof(object) ? argument : JsonCodec.Read<TArgument>(json, "argument"), attempt);
-        }
-        catch (JsonException)
-        {
-            return attempt => body(argument, attempt);
-        }
-    }
-
     private static string Canonical(object? value) => SortFields(JsonSerializer.SerializeToElement(value, WithSortedSets));
 
     private static string SortFields(JsonElement json) => json.ValueKind switch

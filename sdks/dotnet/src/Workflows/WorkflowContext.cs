@@ -54,7 +54,8 @@ public sealed class WorkflowContext
     /// <summary>Runs a step with an argument. The journal keeps its fingerprint, and a replay with another argument blocks the run.</summary>
     public Task<T> StepWithAsync<TArgument, T>(
         string name, TArgument argument, Func<TArgument, StepAttempt, Task<T>> body, Func<Maybe<T>, StepAttempt, Task>? undo = null, StepOptions? options = null) =>
-        RunStepAsync(name, _execution.Requests.IsExtended ? StepValues.Digest(argument) : default, StepValues.Bind(argument, body), undo, options);
+        RunStepAsync(name, _execution.Requests.IsExtended ? StepValues.Digest(argument) : default,
+            StepArguments.Bind(argument, body, () => _execution.Requests.Guard.OnChangedArgument(Prefix + name)), undo, options);
 
     /// <summary>Runs a step that has an argument, but no result.</summary>
     public Task StepWithAsync<TArgument>(
@@ -106,15 +107,24 @@ public sealed class WorkflowContext
     /// <summary>Returns the first branch that ends, and stops the others. Each branch must use the handle that it receives.</summary>
     public async Task<(string Winner, T Value)> RaceAsync<T>(string name, params IEnumerable<(string Name, Func<WorkflowContext, Task<T>> Run)> branches)
     {
-        var running = branches.ToDictionary(it => it.Name, async it => await it.Run(Scope(name).Scope(it.Name)));
+        var running = branches.ToDictionary(it => it.Name, it =>
+        {
+            var handle = Scope(name).Scope(it.Name);
+            var branch = new RaceBranch(handle.Prefix);
+            return (Branch: branch, Task: branch.RunAsync(() => it.Run(handle)));
+        });
         var reports = running.Select(async branch =>
         {
-            await Execution.ObserveAsync(branch.Value);
+            await Execution.ObserveAsync(branch.Value.Task);
             return await RequestAsync(name, "race_branch", branch.Key);
         }).ToList();
         _ = Execution.ObserveAsync(Task.WhenAll(reports));
         var winner = (await await Task.WhenAny(reports)).Winner!;
-        return (winner, await running[winner]);
+        foreach (var (branch, task) in running.Where(it => it.Key != winner).Select(it => it.Value))
+        {
+            _ = _execution.Requests.Branches.FollowLoserAsync(branch, task);
+        }
+        return (winner, await running[winner].Task);
     }
 
     /// <summary>Waits for a permit, which the run holds until it releases it, ends or restarts.</summary>
@@ -151,15 +161,13 @@ public sealed class WorkflowContext
 
     private Task<T> WaitAsync<T>(string name, TimeSpan? timeout, Func<WorkflowResponse, T> convert)
     {
-        async Task<WorkflowResponse> Request() => await RequestAsync(name, "signal", new
+        async Task<T> Receive() => convert(await RequestAsync(name, "signal", new
         {
             Signal = name,
             TimeoutMs = timeout is null ? null : (long?)Times.DelayMs(timeout),
             MayFollowLoser = _execution.Requests.IsExtended ? (bool?)SignalWaits.MayMissLosers : null,
-        });
-        var response = Request();
-        async Task<T> Receive() => convert(await response);
-        return _execution.Requests.Signals.Add(Prefix + name, name, response, Receive());
+        }));
+        return _execution.Requests.Signals.Add(Prefix + name, name, Receive());
     }
 
     private void Post(string method, string name, string kind, object content)

@@ -1,0 +1,90 @@
+using System.Net;
+using System.Net.Sockets;
+using System.Text.Json.Serialization;
+using static Callboard.Tests.InlineWorkflow;
+
+namespace Callboard.Tests;
+
+internal static class WorkflowStepTests
+{
+    public static async Task AStepGetsACopyOfItsArgumentUnlessThatLosesAMember()
+    {
+        await using var node = await StartAsync(async (wf, _) =>
+        {
+            List<int> items = [1];
+            await wf.StepWithAsync("add", new { items }, async (it, _) => it.items.Add(2));
+            return await wf.StepWithAsync("read", new Login { Key = "key" }, async (it, _) => it.Key) + items.Count;
+        });
+        Equal("key1", await Run(node).ResultAsync());
+        Equal("", await WarningsAsync(node));
+    }
+
+    public static async Task AChangeToAnArgumentThatCannotBeCopiedWarns()
+    {
+        await using var node = await StartAsync((wf, _) => wf.StepWithAsync("renew", new Login { Key = "old" }, async (it, _) => it.Key = "new"));
+        await Run(node).ResultAsync();
+        Contains("ARGUMENTS_CHANGED", await WarningsAsync(node));
+    }
+
+    public static async Task EachAttemptSeesTheAsyncLocalsOfTheFunction()
+    {
+        AsyncLocal<string> tenant = new();
+        await using var node = await StartAsync((wf, _) =>
+        {
+            tenant.Value = "shop";
+            return wf.StepAsync("read", async attempt => attempt.Number == 1 ? throw new IOException(tenant.Value = "changed") : tenant.Value);
+        });
+        await node.AdvanceAsync(Day);
+        Equal("shop", await Run(node).ResultAsync());
+    }
+
+    public static async Task AnExceptionKeepsItsMessageCodesDataAndCauses()
+    {
+        var thrown = new AggregateException(
+            new HttpRequestException("refused", new SocketException((int)SocketError.ConnectionRefused), HttpStatusCode.BadGateway),
+            new ArgumentException("negative", "amount") { HResult = 7, Data = { ["row"] = 12 } },
+            new ActorException("DECLINED", "The bank declined."));
+        var caught = await CatchAsync(thrown);
+        Equal(thrown.Message, caught.Message);
+        Equal(true, caught.InnerExceptions[0] is HttpRequestException
+        {
+            StatusCode: HttpStatusCode.BadGateway, InnerException: SocketException { SocketErrorCode: SocketError.ConnectionRefused },
+        });
+        Equal(7, caught.InnerExceptions[1].HResult);
+        Equal(12, caught.InnerExceptions[1].Data["row"]);
+        Equal(true, caught.InnerExceptions[2] is ActorException { Reason: "DECLINED" });
+    }
+
+    public static async Task AnExceptionLosesItsCredentials()
+    {
+        var caught = await CatchAsync(new ApiException("key", new("declined", new() { ["X-Session"] = "key" })) { Data = { ["db"] = "Host=a;Password=key" } });
+        Equal("declined", caught.Response.Code);
+        Equal("[redacted] [redacted] [redacted]", $"{caught.ApiKey} {caught.Response.Headers["X-Session"]} {caught.Data["db"]}");
+    }
+
+    private static async Task<T> CatchAsync<T>(T thrown) where T : Exception
+    {
+        ActorException? caught = null;
+        await using var node = await StartAsync(async (wf, input) =>
+        {
+            caught = await Throws<ActorException>("", () => wf.StepAsync("fail", _ => throw thrown, options: new(new() { AttemptsMax = 1 })));
+            return input;
+        });
+        await Run(node).ResultAsync();
+        return (T)caught!.InnerException!;
+    }
+
+    private sealed class Login
+    {
+        [JsonIgnore]
+        public string Key { get; set; } = "";
+    }
+
+    private sealed record Response(string Code, Dictionary<string, string> Headers);
+
+    private sealed class ApiException(string apiKey, Response response) : Exception
+    {
+        public string ApiKey => apiKey;
+        public Response Response => response;
+    }
+}
