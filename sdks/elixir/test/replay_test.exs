@@ -3,7 +3,7 @@ defmodule Callboard.ReplayTest do
   alias Callboard.{Error, Run, Test}
 
   defmodule Declined do
-    defexception [:amount, :due, message: "declined"]
+    defexception [:amount, :due, :body, :response, message: "declined"]
   end
 
   defmodule Flow do
@@ -26,12 +26,16 @@ defmodule Callboard.ReplayTest do
     def run(wf, "yield"), do: Task.yield(Task.async(fn -> signal!(wf, :item) end), 5_000)
 
     def run(wf, "stream") do
-      Stream.run(
-        Task.async_stream([:item], &step!(wf, &1, fn -> Process.sleep(3_000) end),
-          timeout: 1_000,
-          on_timeout: :kill_task
-        )
-      )
+      outlast_task = fn name ->
+        task = self()
+
+        step!(wf, name, fn ->
+          monitor = Process.monitor(task)
+          receive do: ({:DOWN, ^monitor, _, _, _} -> :ok)
+        end)
+      end
+
+      Stream.run(Task.async_stream([:item], outlast_task, timeout: 3_000, on_timeout: :kill_task))
     end
 
     def run(wf, "sleep") do
@@ -82,6 +86,21 @@ defmodule Callboard.ReplayTest do
       :error, %Error{cause: %Declined{} = declined} ->
         now!(wf, :replay)
         [declined.amount, declined.due.year]
+    end
+
+    def run(wf, "causes") do
+      response = %{code: "limit", headers: [{"x-session", "key"}], source: "db://ada:key@db"}
+      declined = %Declined{amount: 7, body: String.duplicate("x", 20_000), response: response}
+
+      for {name, reason} <- [term: {:bad_request, "no card"}, exception: declined] do
+        try do
+          step!(wf, name, fn -> {:error, reason} end, retry: [attempts_max: 1])
+        rescue
+          error in Error -> notify({name, error.cause})
+        end
+      end
+
+      :ok
     end
 
     def run(wf, "checkpoint") do
@@ -183,7 +202,7 @@ defmodule Callboard.ReplayTest do
   test "a wait behind a losing branch causes a warning", %{run: run} do
     assert Run.run(run, "loser") == {:ok, "timeout"}
     assert [%{"reason" => "OVERLAPPING_WAITS", "message" => message}] = warnings(run)
-    assert message =~ "Branch.await_first"
+    assert message =~ "early/item"
   end
 
   test "a branch can wait for a message from another", %{run: run} do
@@ -196,6 +215,18 @@ defmodule Callboard.ReplayTest do
 
   test "a parent matches the exception of its child's step", %{run: run} do
     assert Run.run(run, "parent") == {:ok, [7, 2030]}
+  end
+
+  test "a cause keeps the step's reason, without credentials and large fields", %{run: run} do
+    {:ok, _result} = Run.run(run, "causes")
+    assert_receive {:term, {:bad_request, "no card"}}
+    assert_receive {:exception, %Declined{amount: 7, body: nil, response: response}}
+
+    assert response == %{
+             code: "limit",
+             headers: [{"x-session", "[redacted]"}],
+             source: "[redacted]"
+           }
   end
 
   test "the next attempt receives the last checkpoint that fits", %{run: run} do

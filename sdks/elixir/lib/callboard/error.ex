@@ -6,7 +6,8 @@ defmodule Callboard.Error do
   `:kind` is `:declared` for an action's own error, `:exception` for its crash or timeout, and
   `:platform` for an error of Callboard.
   `:details` is opaque, and lets an action pass on the error of a nested call unchanged.
-  In a workflow, `:cause` is the application's own exception from a step or a child run.
+  In a workflow, `:cause` is the application's own exception from a step or a child run, or the
+  reason of a step's `{:error, reason}`.
   """
 
   alias Callboard.{JSON, Milliseconds}
@@ -38,7 +39,7 @@ defmodule Callboard.Error do
           details: [map()],
           retry: boolean(),
           retry_after: timeout() | Duration.t(),
-          cause: Exception.t() | nil
+          cause: term()
         }
 
   @doc """

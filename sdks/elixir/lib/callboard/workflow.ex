@@ -191,7 +191,7 @@ defmodule Callboard.Workflow do
   @spec race!(t(), name(), Enumerable.t({name(), (t() -> term())})) :: {name(), term()}
   def race!(wf, name, branches) do
     branches =
-      for {branch, fun} <- branches, do: {branch, fn -> fun.(scope(wf, "#{name}/#{branch}")) end}
+      for {branch, fun} <- branches, do: {branch, scope(wf, "#{name}/#{branch}"), fun}
 
     Race.run!(wf, branches, &request!(wf, name, %{race_branch: &1})["winner"])
   end

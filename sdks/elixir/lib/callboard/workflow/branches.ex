@@ -5,7 +5,7 @@ defmodule Callboard.Workflow.Branches do
 
   alias Callboard.Workflow.Outcome
 
-  defstruct running: %{}, children: %{}, ended: %{}, joins: [], ready: :queue.new()
+  defstruct running: %{}, children: %{}, parents: %{}, ended: %{}, joins: [], ready: :queue.new()
 
   @type t :: %__MODULE__{}
   @type from :: {pid(), term()}
@@ -14,6 +14,7 @@ defmodule Callboard.Workflow.Branches do
   @spec add(t(), pid(), pid() | nil) :: t()
   def add(branches, pid, parent) do
     children = Map.update(branches.children, parent, [pid], &[pid | &1])
+    branches = put_in(branches.parents[pid], parent)
 
     ready(
       %{branches | running: Map.put(branches.running, pid, true), children: children},
@@ -31,6 +32,11 @@ defmodule Callboard.Workflow.Branches do
     children = Enum.reverse(branches.children[pid] || [])
     Enum.flat_map(children, &[&1 | descendants(branches, &1)])
   end
+
+  @doc "Returns a process, the process that has started it as a branch, and so on."
+  @spec lineage(t(), pid() | nil) :: [pid()]
+  def lineage(_branches, nil), do: []
+  def lineage(branches, pid), do: [pid | lineage(branches, branches.parents[pid])]
 
   @doc "Replies with the branch of `pids` that ends first, and its outcome."
   @spec join(t(), from(), [pid()]) :: t()

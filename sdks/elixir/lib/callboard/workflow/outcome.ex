@@ -56,9 +56,25 @@ defmodule Callboard.Workflow.Outcome do
   def error_class(raised) do
     case origin(raised) do
       {:error, %Error{cause: cause}, _stack} -> Cause.dump(cause)
-      {_kind, reason, _stack} -> Cause.dump(reason)
+      {:error, {:error, reason}, _stack} -> Cause.dump(reason)
+      {:error, reason, stack} -> Cause.dump(Exception.normalize(:error, reason, stack))
+      {_kind, reason, _stack} -> if is_exception(reason), do: Cause.dump(reason)
     end
   end
+
+  @doc "Returns the class and the stack of an error, unless it is deliberate or an operation's."
+  @spec bug(t()) :: {String.t(), Exception.stacktrace()} | nil
+  def bug(outcome) do
+    case origin(outcome) do
+      {:ok, _value} -> nil
+      {:error, %Error{}, _stack} -> nil
+      {:exit, reason, _stack} when reason in [:normal, :shutdown, :killed] -> nil
+      {:error, reason, stack} -> {class(Exception.normalize(:error, reason, stack)), stack}
+      {kind, _reason, stack} -> {"an uncaught #{kind}", stack}
+    end
+  end
+
+  defp class(%module{}), do: inspect(module)
 
   # The exit of a linked task, and the exit of Task.await/2.
   defp origin({:exit, {error, stack}, _}) when is_exception(error) and is_list(stack),

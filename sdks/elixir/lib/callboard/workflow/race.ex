@@ -3,13 +3,17 @@ defmodule Callboard.Workflow.Race do
   # Runs the branches of a race. The losers end when the node stops their operations.
 
   alias Callboard.Workflow
-  alias Callboard.Workflow.Branch
+  alias Callboard.Workflow.{Branch, Execution}
+
+  @type branch :: {name :: term(), handle :: Workflow.t(), (Workflow.t() -> term())}
 
   @doc "`report` tells the node that a branch has ended, and returns the winner."
-  @spec run!(Workflow.t(), [{term(), (-> term())}], (String.t() -> String.t())) ::
+  @spec run!(Workflow.t(), [branch()], (String.t() -> String.t())) ::
           {term(), term()}
   def run!(wf, [_ | _] = functions, report) do
-    branches = for {name, fun} <- functions, do: {name, Branch.async(wf, fun)}
+    branches =
+      for {name, handle, fun} <- functions,
+          do: {name, Branch.async(handle, fn -> fun.(handle) end)}
 
     reports =
       for {name, branch} <- branches do
@@ -25,6 +29,8 @@ defmodule Callboard.Workflow.Race do
       Enum.find(branches, &(to_string(elem(&1, 0)) == winner)) ||
         raise "the race lacks its winning branch #{winner}"
 
+    losers = for {_name, other} <- branches, other != branch, do: {other.pid, other.wf.prefix}
+    Execution.call(wf, {:lost, Map.new(losers)})
     {name, Branch.await!(branch)}
   end
 end

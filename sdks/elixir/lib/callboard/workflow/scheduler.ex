@@ -5,7 +5,7 @@ defmodule Callboard.Workflow.Scheduler do
 
   require Logger
   alias Callboard.{Error, Scope}
-  alias Callboard.Workflow.{Attempt, Branches, Channel, Outcome, Processes, Wait}
+  alias Callboard.Workflow.{Attempt, Branches, BranchMonitor, Channel, Outcome, Processes, Wait}
 
   # How often active processes are inspected while a response waits for them, and otherwise.
   @urgent_interval 1
@@ -20,6 +20,7 @@ defmodule Callboard.Workflow.Scheduler do
     :foreign,
     processes: %Processes{},
     branches: %Branches{},
+    monitor: %BranchMonitor{},
     responses: :queue.new(),
     pending: %{},
     races: %{},
@@ -67,7 +68,11 @@ defmodule Callboard.Workflow.Scheduler do
   defp advance(state) do
     if Branches.ready?(state.branches) do
       {from, reply, branches} = Branches.pop_ready(state.branches)
-      %{state | branches: branches} |> check_winner(from) |> reply(from, reply)
+
+      %{state | branches: branches}
+      |> check_winner(from)
+      |> record_join(from, reply)
+      |> reply(from, reply)
     else
       {{:value, {request, response}}, responses} = :queue.out(state.responses)
       deliver(%{state | responses: responses}, request, response)
@@ -99,7 +104,7 @@ defmodule Callboard.Workflow.Scheduler do
   end
 
   defp call({:begin, %{fields: fields} = request}, {pid, _tag} = from, state) do
-    state = check_losers(state, pid, fields)
+    state = check_operation(state, pid, fields)
     {undo, request} = Map.pop(request, :undo)
     undos = if undo, do: Map.put_new(state.undos, fields.name, undo), else: state.undos
 
@@ -122,8 +127,22 @@ defmodule Callboard.Workflow.Scheduler do
     reply(put_in(state.shared[key], pid), from, pid)
   end
 
-  defp call({:join, pids}, from, state),
-    do: update_in(state.branches, &Branches.join(&1, from, pids))
+  defp call({:join, pids}, from, state) do
+    state = update_in(state.monitor, &BranchMonitor.awaited(&1, pids))
+    update_in(state.branches, &Branches.join(&1, from, pids))
+  end
+
+  defp call({:lost, prefixes}, from, state) do
+    monitor = BranchMonitor.lost_race(state.monitor, prefixes)
+
+    warnings =
+      for {loser, _prefix} <- prefixes,
+          pid <- [loser | Branches.descendants(state.branches, loser)],
+          warning <- BranchMonitor.outer_handle(monitor, [loser], state.pending[pid]),
+          do: warning
+
+    %{state | monitor: monitor} |> warn(warnings) |> reply(from, :ok)
+  end
 
   defp call({:race, pids}, {pid, tag} = from, state) do
     open? = match?([_, _ | _], pids) and Enum.all?(pids, &Branches.running?(state.branches, &1))
@@ -177,13 +196,17 @@ defmodule Callboard.Workflow.Scheduler do
   end
 
   defp deliver(state, _request, %{idle: number}) do
+    state = warn(state, BranchMonitor.unread_exceptions(state.monitor))
     wait = Processes.foreign_wait(state.processes)
     foreign = wait && %{description: Wait.describe(wait), uncertain: wait.kind != :sleep}
     post(state, %{fields: %{idle: %{number: number, foreign_wait: foreign}}})
   end
 
-  defp deliver(state, %{from: {pid, _tag} = from}, response),
-    do: reply(%{state | pending: Map.delete(state.pending, pid), foreign: nil}, from, response)
+  defp deliver(state, %{from: {pid, _tag} = from, fields: fields}, response) do
+    lineage = Branches.lineage(state.branches, pid)
+    state = update_in(state.monitor, &BranchMonitor.received(&1, lineage, fields, response))
+    reply(%{state | pending: Map.delete(state.pending, pid), foreign: nil}, from, response)
+  end
 
   defp deliver(state, _request, response) do
     if response[:invalid], do: Logger.error("the proxy refused a request: #{response.invalid}")
@@ -231,8 +254,14 @@ defmodule Callboard.Workflow.Scheduler do
     end)
   end
 
-  defp finish(state, pid, outcome),
-    do: abandon(update_in(state.branches, &Branches.finish(&1, pid, outcome)), pid)
+  defp finish(state, pid, outcome) do
+    state =
+      if Branches.running?(state.branches, pid),
+        do: update_in(state.monitor, &BranchMonitor.ended(&1, pid, outcome)),
+        else: state
+
+    abandon(update_in(state.branches, &Branches.finish(&1, pid, outcome)), pid)
+  end
 
   defp abandon(state, pid) do
     case pop_in(state.pending[pid]) do
@@ -261,23 +290,35 @@ defmodule Callboard.Workflow.Scheduler do
       else: state
   end
 
-  defp check_losers(state, pid, %{name: name, signal: %{signal: signal}})
-       when is_map_key(state.races, pid) do
-    rivals =
-      Enum.flat_map(state.races[pid].pids, &[&1 | Branches.descendants(state.branches, &1)])
+  defp record_join(state, {_pid, :start}, nil), do: state
 
-    if Enum.any?(rivals, &match?(%{signal: %{signal: ^signal}}, state.pending[&1])) do
-      message =
-        "#{inspect(name)} could miss a signal, because a loser of Branch.await_first " <>
-          "still waits for it; use race!, or Branch.cancel"
+  defp record_join(state, {pid, tag}, {first, _outcome}) do
+    case state.races[pid] do
+      %{tag: ^tag, pids: pids} ->
+        update_in(state.monitor, &BranchMonitor.lost_await(&1, pids -- [first]))
 
-      update_in(state.channel, &Channel.notice(&1, "OVERLAPPING_WAITS", message, false))
-    else
-      state
+      _await ->
+        update_in(state.monitor, &BranchMonitor.read(&1, first))
     end
   end
 
-  defp check_losers(state, _pid, _fields), do: state
+  defp check_operation(state, _pid, fields)
+       when is_map_key(fields, :finish) or is_map_key(fields, :restart),
+       do: warn(state, BranchMonitor.unread_exceptions(state.monitor))
+
+  defp check_operation(state, pid, fields) do
+    lineage = Branches.lineage(state.branches, pid)
+
+    state
+    |> warn(BranchMonitor.missed_signal(state.monitor, lineage, fields))
+    |> warn(BranchMonitor.outer_handle(state.monitor, lineage, fields))
+  end
+
+  defp warn(state, warnings) do
+    Enum.reduce(warnings, state, fn {reason, message}, state ->
+      update_in(state.channel, &Channel.notice(&1, reason, message, false))
+    end)
+  end
 
   # A wait that only delays its process does not block the run.
   defp check_foreign(state) do
@@ -308,7 +349,7 @@ defmodule Callboard.Workflow.Scheduler do
         "a Task or another process began an operation#{Wait.place(Wait.stack(pid))}, and a replay " <>
           "may start such processes in another order; use Callboard.Workflow.Branch.async/2"
 
-      update_in(state.channel, &Channel.notice(&1, "NATIVE_CONCURRENCY", message, false))
+      warn(state, [{"NATIVE_CONCURRENCY", message}])
     else
       state
     end

@@ -2,7 +2,7 @@ defmodule Callboard.Workflow.Wait do
   @moduledoc false
   # Finds out from its stack what a process of a workflow function waits for.
 
-  @libraries ~w(: Callboard.Workflow. Task. Process. Enum. Enumerable. Stream. GenServer. Agent.)
+  @libraries ~w(: Callboard.Workflow. Callboard.JSON. Enumerable.)
   @clients [:gen, :io, :file, :prim_inet, :inet, :logger_olp, :erts_internal]
 
   defstruct [:kind, stack: [], monitored: []]
@@ -42,9 +42,14 @@ defmodule Callboard.Workflow.Wait do
   @spec place(Exception.stacktrace()) :: String.t()
   def place(stack) do
     Enum.find_value(stack, "", fn {module, _function, _arity, place} ->
-      if not String.starts_with?("#{inspect(module)}.", @libraries),
+      if not library?(module),
         do: " at #{place[:file]}:#{place[:line]}"
     end)
+  end
+
+  defp library?(module) do
+    String.starts_with?("#{inspect(module)}.", @libraries) or
+      Application.get_application(module) == :elixir
   end
 
   # The request of a process that waits in Execution is still in the execution's mailbox.

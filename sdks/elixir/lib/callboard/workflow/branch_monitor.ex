@@ -1,0 +1,87 @@
+defmodule Callboard.Workflow.BranchMonitor do
+  @moduledoc false
+  # Finds the problems of branches that nothing awaits: their exceptions, the signals that they
+  # take, and their operations after a lost race. A lineage is a process and its ancestors.
+
+  alias Callboard.Workflow.{Outcome, Wait}
+
+  # `:losers` have lost a `Branch.await_first`, and were not awaited since. `:taken` has, for each
+  # signal, the wait and the loser that received it. `:prefixes` has the losers of `race!`.
+  defstruct unread: %{}, losers: MapSet.new(), taken: %{}, prefixes: %{}
+
+  @type t :: %__MODULE__{}
+  @type warning :: {reason :: String.t(), message :: String.t()}
+
+  @spec ended(t(), pid(), Outcome.t()) :: t()
+  def ended(monitor, pid, outcome) do
+    case Outcome.bug(outcome) do
+      nil -> monitor
+      bug -> put_in(monitor.unread[pid], bug)
+    end
+  end
+
+  @doc "Records that an await has received the branch's outcome."
+  @spec read(t(), pid()) :: t()
+  def read(monitor, pid), do: update_in(monitor.unread, &Map.delete(&1, pid))
+
+  @spec awaited(t(), [pid()]) :: t()
+  def awaited(monitor, pids),
+    do: update_in(monitor.losers, &MapSet.difference(&1, MapSet.new(pids)))
+
+  @spec lost_await(t(), [pid()]) :: t()
+  def lost_await(monitor, pids), do: update_in(monitor.losers, &Enum.into(pids, &1))
+
+  @doc "Adds losers of `race!`, each with the prefix of the operations that the node stops."
+  @spec lost_race(t(), %{pid() => String.t()}) :: t()
+  def lost_race(monitor, prefixes), do: update_in(monitor.prefixes, &Map.merge(&1, prefixes))
+
+  @doc "Records the response to an operation."
+  @spec received(t(), [pid()], map(), map()) :: t()
+  def received(monitor, lineage, %{name: name, signal: %{signal: signal}}, response) do
+    loser = loser(monitor, lineage)
+
+    if loser && !response["error"] && !response["timed_out"],
+      do: put_in(monitor.taken[signal], {name, loser}),
+      else: monitor
+  end
+
+  def received(monitor, _lineage, _fields, _response), do: monitor
+
+  @doc "Checks a new operation. A loser that waits again is a listener, which misses nothing."
+  @spec missed_signal(t(), [pid()], map()) :: [warning()]
+  def missed_signal(monitor, lineage, fields) do
+    with {wait, loser} <- monitor.taken[fields[:signal][:signal]],
+         true <- loser in monitor.losers and loser(monitor, lineage) == nil do
+      message =
+        "#{inspect(fields.name)} may have missed a signal, which #{inspect(wait)} received " <>
+          "after it had lost a Branch.await_first; use race!, or Branch.cancel"
+
+      [{"OVERLAPPING_WAITS", message}]
+    else
+      _none -> []
+    end
+  end
+
+  @doc "Checks whether an operation escapes the end of a race."
+  @spec outer_handle(t(), [pid()], map() | nil) :: [warning()]
+  def outer_handle(monitor, lineage, %{name: name, shielded: false}) when name != "" do
+    for pid <- lineage, prefix = monitor.prefixes[pid], not String.starts_with?(name, prefix) do
+      {"OUTER_HANDLE",
+       "the operation #{inspect(name)} continues although its branch has lost a race; " <>
+         "use the handle that the branch receives"}
+    end
+  end
+
+  def outer_handle(_monitor, _lineage, _fields), do: []
+
+  @doc "Callers see warnings, so these omit the exceptions' messages."
+  @spec unread_exceptions(t()) :: [warning()]
+  def unread_exceptions(monitor) do
+    for {_pid, {class, stack}} <- monitor.unread do
+      {"UNREAD_EXCEPTION",
+       "a branch ended with #{class}#{Wait.place(stack)}, and no Branch.await! has received it"}
+    end
+  end
+
+  defp loser(monitor, lineage), do: Enum.find(lineage, &(&1 in monitor.losers))
+end
