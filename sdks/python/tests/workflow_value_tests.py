@@ -29,6 +29,7 @@ from callboard import (
     Workflow,
     workflow,
 )
+from callboard.codec import JsonCodec
 from callboard.errorfields import GROUP
 from callboard.stepvalues import StepCodec, fingerprint
 from callboard.testing import TestNode
@@ -221,19 +222,30 @@ async def a_result_keeps_what_its_json_lacks() -> None:
     at = datetime(2030, 3, 30, tzinfo=ZoneInfo("Europe/Berlin"))
     patches = [Patch(data={"a": (at, Decimal(1)), "b": {1: 2}}), DatedPatch(at=at)]
 
+    cases: list[Any] = [
+        *((datetime, at), (Path, Path("a/b")), (tuple[datetime, int], (at, 1))),
+        *((dict[str, list[int]], defaultdict(list, a=[1])), (list[Patch], patches)),
+    ]
+
     @workflow
-    async def exact(wf: Workflow, _: None) -> None:
-        for index, value in enumerate([at, Path("a/b"), defaultdict(list, a=[1]), patches]):
-            result: Any = await wf.step(str(index), lambda it: it, value)
+    async def exact(wf: Workflow, is_declared: bool) -> None:
+        for index, (kind, value) in enumerate(cases):
+            returns: Any = kind if is_declared else None
+            result = await wf.step(str(index), lambda it: it, value, returns=returns)
             assert repr(result) == repr(value)
         assert [one.model_fields_set for one in result] == [{"data"}, {"at"}]
 
     async with TestNode(exact, always_replay=True) as node:
-        await exact.ref(node.client, "r").run()
+        for is_declared in (False, True):
+            await exact.ref(node.client, str(is_declared)).run(is_declared)
 
 
-def a_declared_result_stays_readable_for_an_old_host() -> None:
-    assert StepCodec(Patch).encode(Patch(name="a")).data == b'{"name":"a","data":null}'
+def the_codec_of_an_old_host_reads_a_result_or_rejects_it() -> None:
+    complete = Patch(name="a", data=1)
+    assert JsonCodec[Patch](Patch).decode(StepCodec(Patch).encode(complete)) == complete
+    for kind in (Patch, None):
+        with pytest.raises(PayloadError, match="content type"):
+            JsonCodec(kind).decode(StepCodec(kind).encode(Patch(name="a")))
 
 
 class Response:
@@ -248,18 +260,20 @@ async def an_error_keeps_its_causes_and_names_its_missing_fields() -> None:
         except ValidationError as cause:
             error = Exception("not found")
             vars(error).update(response=Response(), body="x" * 20_000, reason="gone", code=404)
+            vars(error).update(api_key="secret", headers={"Authorization": "secret", "Age": "1"})
             raise error from cause
 
     @workflow
     async def fetching(wf: Workflow, _: None) -> None:
-        with pytest.raises(ActorError, match=r"^not found$") as caught:
+        with pytest.raises(ActorError, match=r"^ACTION_ERROR.*not found") as caught:
             await wf.step("fetch", fetch, retry=RetryPolicy(1))
         error: Any = caught.value
         assert (error.reason, error.own_reason) == ("ACTION_ERROR", "gone")
         assert isinstance(error.__cause__, ValidationError)
         assert error.__cause__.errors()[0]["loc"] == ("id",)
         assert error.__cause__.errors()[0]["input"] == "(not stored)"
-        for owner, name in ((error, "body"), (error.response, "token")):
+        assert error.headers == {"Age": "1"}
+        for owner, name in ((error, "body"), (error, "api_key"), (error.response, "token")):
             with pytest.raises(AttributeError, match="was not stored"):
                 getattr(owner, name)
         assert await wf.step("report", lambda it: it.response.status_code, error) == 404

@@ -9,8 +9,9 @@ from dataclasses import dataclass
 from typing import Any
 
 import pytest
+from pydantic import BaseModel
 
-from callboard import Workflow, workflow
+from callboard import CallError, Code, RetryPolicy, Workflow, workflow
 from callboard.testing import TestNode
 from real_node import binary
 
@@ -104,6 +105,48 @@ async def unfinished_generator(wf: Workflow) -> None:
     await wf.step("work", int)
 
 
+class Declined(Exception):
+    def __init__(self) -> None:
+        super().__init__("no funds")
+        self.code, self.reason, self.message = 402, "funds", "no funds"
+
+
+def _decline() -> None:
+    raise Declined
+
+
+async def handler_for_the_class(wf: Workflow) -> None:
+    try:
+        await wf.step("pay", _decline, retry=RetryPolicy(1))
+    except Declined as error:
+        assert (error.code, error.reason, str(error)) == (402, "funds", "no funds")
+        assert await wf.step("report", lambda it: it.code, error) == 402
+
+
+async def handler_for_any_operation(wf: Workflow) -> None:
+    try:
+        await wf.step("pay", _decline, retry=RetryPolicy(1))
+    except CallError as error:
+        assert error.code is Code.INTERNAL and error.reason == "ACTION_ERROR"
+        assert "Declined: no funds" in error.message and str(error).startswith("ACTION_ERROR")
+
+
+async def handler_without_a_class(wf: Workflow) -> None:
+    step = wf.step("pay", _decline, retry=RetryPolicy(1))
+    error: Any = (await asyncio.gather(step, return_exceptions=True))[0]
+    assert (error.code.name, error.own_code) == ("INTERNAL", 402)
+
+
+class Page(BaseModel):
+    text: str
+    number: int = 0
+
+
+async def result_without_room_for_details(wf: Workflow) -> None:
+    page = Page(text="x" * (2**20 - len(Page(text="").model_dump_json())))
+    assert (await wf.step("read", lambda: page, returns=Page)).text == page.text
+
+
 UNREAD = r"UNREAD_EXCEPTION: .* KeyError at workflow_warning_tests.py:\d+(?!.*secret).*"
 WARNINGS = {
     losing_queue: "",
@@ -116,6 +159,10 @@ WARNINGS = {
     changed_receiver: "ARGUMENTS_CHANGED: .*'pay' has changed its Cart.*",
     harmless_receivers: "",
     unfinished_generator: "",
+    result_without_room_for_details: "FIELD_NOT_STORED: .*",
+    handler_for_the_class: "",
+    handler_for_any_operation: "",
+    handler_without_a_class: "AMBIGUOUS_FIELD: .*own_code.*",
 }
 
 

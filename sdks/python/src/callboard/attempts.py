@@ -72,12 +72,22 @@ class Attempts:
         return any(now - attempt.aborted_at < ABORTED_SECONDS_MAX for attempt in self.unconfirmed)
 
     def close(self) -> None:
-        """Aborts all attempts, because the host stops."""
+        """Aborts all attempts, because the host stops. They stay unconfirmed."""
         self._is_closed = True
         for attempt in list(self.unconfirmed):
-            attempt.remove()
+            attempt.abort()
         for task in (*self.tasks, *self._unstarted):
             task.cancel()
+
+    def forget(self) -> None:
+        """Ends the updates of all attempts."""
+        for attempt in list(self.unconfirmed):
+            attempt.remove()
+
+    async def ended(self, timeout: float | None = None) -> None:
+        """Waits until all bodies have ended."""
+        if self.tasks:
+            await asyncio.wait(self.tasks, timeout=timeout)
 
     async def _repeat(self, update: pb.StepUpdate) -> None:
         now = asyncio.get_running_loop().time

@@ -236,13 +236,13 @@ class Connections:
             timeout = 0
             raise
         finally:
-            await self._disconnect(permanent, timeout)
+            await self.disconnect(permanent, timeout)
 
     async def _finish_steps(self, permanent: bool) -> float:
         """Stays connected while steps run or may start. Returns the rest of the drain timeout."""
         now = asyncio.get_running_loop().time
         deadline = now() + self.config.drain_timeout
-        while now() < deadline:
+        while now() < deadline and not self._stopping:
             sessions = [one for node in self._connectors.values() for one in node.sessions]
             for session in sessions:
                 session.begin_drain(permanent)
@@ -252,7 +252,8 @@ class Connections:
             await asyncio.sleep(DRAIN_POLL_SECONDS)
         return max(0, deadline - now())
 
-    async def _disconnect(self, permanent: bool, timeout: float) -> None:
+    async def disconnect(self, permanent: bool, timeout: float) -> None:
+        """Closes all sessions. It waits up to `timeout` for their turns, but not for steps."""
         self._stopping = True
         if self._next_tick is not None:
             self._next_tick.cancel()

@@ -5,34 +5,57 @@ from __future__ import annotations
 import base64
 import contextlib
 import functools
-from types import SimpleNamespace
+import sys
+from collections.abc import Callable
+from types import FrameType, SimpleNamespace
 from typing import Any
 
-from . import errorfields, jsontext, loadedclasses, typedvalues
+from . import errorfields, errorhandlers, jsontext, loadedclasses, typedvalues
 from .errorfields import ERROR_CLASS_BYTES_MAX, GROUP, STANDARD_FIELDS, Stored
-from .errors import CallError
+from .errors import ActorError, CallError, Code
 from .protocol.callboard.type.v1 import type_pb2
 
 _COMBINED_CLASSES_MAX = 256
-#: A handler for any `CallError` decides by these fields, so they are always the operation's.
-_OPERATION_FIELDS = ("reason", "crashed", "metadata")
+#: `error.own_code` is the exception's own `code` in any handler.
+_OWN_PREFIX = "own_"
 
 
 class _Combined:
-    """Marks a class that is both an ordinary exception and an operation's error."""
+    """Marks a class that is both an ordinary exception and an operation's error. Its text and the
+    fields of `CallError` are the operation's, except in a handler for the exception's class.
+    """
 
     _plain: CallError
     _callboard_stored: Stored
+    #: True if every reader gets the exception's own fields, as for a cause.
+    _callboard_is_own = False
+    _callboard_warn: Callable[[str, str], None] | None = None
 
     def __str__(self) -> str:
-        return str(vars(self).get("__text__", self._plain))
+        is_own = _shows_own_fields(self, sys._getframe(1))
+        return str(vars(self).get("__text__", self._plain) if is_own else self._plain)
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return _restore, (self._plain, self._callboard_stored)
+        is_own = _shows_own_fields(self, sys._getframe(1))
+        return _restore, (self._plain, self._callboard_stored, is_own)
+
+    def __getattribute__(self, name: str) -> Any:
+        if name not in STANDARD_FIELDS or _shows_own_fields(self, reader := sys._getframe(1)):
+            return super().__getattribute__(name)
+        _warn_if_ambiguous(self, name, reader)
+        return getattr(self._plain, name)
+
+    def __setattr__(self, name: str, value: object) -> None:
+        if name in STANDARD_FIELDS and not _shows_own_fields(self, sys._getframe(1)):
+            setattr(self._plain, name, value)
+        else:
+            object.__setattr__(self, name, value)
 
     def __getattr__(self, name: str) -> Any:
         if name in STANDARD_FIELDS:
             return getattr(self._plain, name)
+        if name.removeprefix(_OWN_PREFIX) in STANDARD_FIELDS:
+            return object.__getattribute__(self, name.removeprefix(_OWN_PREFIX))
         if name in vars(self).get("_callboard_stored", {}).get("missing", ()):
             raise _not_stored(name)
         parent: Any = super()
@@ -59,11 +82,14 @@ def describe(error: BaseException) -> str:
     return text.decode() if any(stored.values()) and len(text) <= ERROR_CLASS_BYTES_MAX else ""
 
 
-def restore(plain: CallError, description: str) -> CallError:
+def restore(plain: CallError, description: str, warn: Callable[[str, str], None]) -> CallError:
     """Returns the error as an instance of the most specific of its classes that is loaded."""
     # A child in another language has another format.
     with contextlib.suppress(ValueError, LookupError, TypeError):
-        return _restore(plain, jsontext.loads(description.encode()))
+        error = _restore(plain, jsontext.loads(description.encode()), is_own=False)
+        if isinstance(error, _Combined):
+            error._callboard_warn = warn
+        return error
     return plain
 
 
@@ -72,14 +98,46 @@ def plain_error(error: Exception) -> Exception:
     return error._plain if isinstance(error, _Combined) else error
 
 
+def _shows_own_fields(error: Any, reader: FrameType) -> bool:
+    if errorhandlers.is_of_sdk(reader):
+        return False
+    if error._callboard_is_own or reader.f_locals.get("self") is error:
+        return True
+    kinds = [kind for kind in type(error).__mro__[1:] if errorfields.is_own(kind)]
+    return errorhandlers.names_class(error, reader, kinds)
+
+
+def _warn_if_ambiguous(error: Any, name: str, reader: FrameType) -> None:
+    """The operation's message contains the exception's, so only the other fields can mislead."""
+    if name in ("args", "message") or name not in error._callboard_stored["fields"]:
+        return
+    if error._callboard_warn is None or errorhandlers.is_of_sdk(reader):
+        return
+    if not errorhandlers.names_class(error, reader, (CallError, ActorError, Code)):
+        error._callboard_warn(
+            "AMBIGUOUS_FIELD",
+            f"the function reads {name!r} of a step's {type(error).__name__}, and gets the value "
+            f"of the operation; catch that class or read {_OWN_PREFIX}{name} for the exception's "
+            "own value, or else catch CallError",
+        )
+
+
 def _not_stored(name: str) -> AttributeError:
     return AttributeError(
-        f"{name!r} was not stored with the step's error, because it is too large or is not data; "
+        f"{name!r} was not stored with the step's error, because it is too large, is not data or "
+        "may be a credential; "
         "catch the error inside the step, and return or raise the values that you need"
     )
 
 
-def _restore(plain: CallError, stored: Stored) -> CallError:
+def _restore(plain: CallError, stored: Stored, is_own: bool = True) -> CallError:
+    error = _restore_class(plain, stored)
+    if isinstance(error, _Combined):
+        error._callboard_is_own = is_own
+    return error
+
+
+def _restore_class(plain: CallError, stored: Stored) -> CallError:
     if "wire" in stored:
         plain = CallError.from_proto(
             type_pb2.CallError.FromString(base64.b64decode(stored["wire"]))
@@ -114,8 +172,7 @@ def _create(kind: Any, plain: CallError, values: dict[str, Any], stored: Stored)
         fields = vars(plain) | fields
     if not issubclass(kind, base) or "__text__" in values or stored.get("missing"):
         kind = _combine(kind, base)
-        fields |= {name: getattr(plain, name) for name in _OPERATION_FIELDS}
-        fields |= {"_plain": plain, "_callboard_stored": stored, "own_reason": values.get("reason")}
+        fields |= {"_plain": plain, "_callboard_stored": stored}
     error: CallError = _allocate(kind, values)
     for name, value in fields.items():
         with contextlib.suppress(AttributeError, TypeError):
@@ -148,8 +205,6 @@ def _validation_error(kind: Any, values: dict[str, Any]) -> Any:
 
 @functools.lru_cache(_COMBINED_CLASSES_MAX)
 def _combine(kind: Any, base: Any) -> Any:
-    # These attributes hide properties of the same names, which may be read-only.
-    names: dict[str, Any] = dict.fromkeys(_OPERATION_FIELDS)
-    names["__qualname__"] = f"{base.__name__}.{kind.__name__}"
+    names = {"__qualname__": f"{base.__name__}.{kind.__name__}"}
     bases = (kind,) if issubclass(kind, base) else (kind, base)
     return type(kind.__name__, (_Combined, *bases), names)

@@ -6,6 +6,8 @@ import base64
 import builtins
 import contextlib
 import inspect
+import re
+from collections.abc import Mapping
 from typing import Any
 
 from . import jsontext, loadedclasses, typedvalues
@@ -19,6 +21,14 @@ STANDARD_FIELDS = frozenset({"args", *vars(CallError(Code.UNKNOWN, ""))})
 GROUP: Any = getattr(builtins, "BaseExceptionGroup", ())
 #: Coroutines give the last two a meaning of their own.
 _SKIPPED = (Exception, CallError, ActorError, StopIteration, StopAsyncIteration)
+#: Matches the names of fields and keys that usually hold credentials.
+_CREDENTIAL = re.compile(
+    r"(authorization|cookies?|credentials?|password|secret|token|(api|access|private|secret).?key"
+    r"|dsn|connection.?string)$|^_?auth$",
+    re.IGNORECASE,
+)
+#: The objects in these fields describe the request, with its URL and its headers.
+_REQUEST_FIELDS = ("config", "options", "request", "request_info")
 
 #: Has the classes in `python`, the `fields`, and the names of the `missing` fields. A nested
 #: `CallError` also has its protobuf form in `wire`.
@@ -41,6 +51,8 @@ def store(error: BaseException, *, depth: int = 0) -> Stored:
     fields = {}
     sizes = {}
     for name, value in values.items():
+        if _is_credential(name, value):
+            continue
         with contextlib.suppress(Exception):
             field = _store_field(value, depth + 1)
             sizes[name] = len(jsontext.text(field))
@@ -72,6 +84,21 @@ def _values(error: Any) -> dict[str, Any]:
     return values
 
 
+def _is_credential(name: object, value: object) -> bool:
+    if value is None or isinstance(value, (int, float)):
+        return False
+    is_request = name in _REQUEST_FIELDS and not isinstance(value, (str, list))
+    return is_request or _CREDENTIAL.search(str(name)) is not None
+
+
+def _without_credentials(value: Any) -> Any:
+    """Removes entries such as the header `Authorization`, at any depth of mappings and lists."""
+    if isinstance(value, Mapping):
+        entries = ((key, item) for key, item in value.items() if not _is_credential(key, item))
+        return {key: _without_credentials(item) for key, item in entries}
+    return type(value)(map(_without_credentials, value)) if type(value) in (list, tuple) else value
+
+
 def _store_field(value: Any, depth: int) -> Any:
     if isinstance(value, Exception):
         return {"error": _store_nested(value, depth)}
@@ -82,7 +109,7 @@ def _store_field(value: Any, depth: int) -> Any:
     ):
         return {"errors": [_store_nested(one, depth) for one in value]}
     try:
-        return list(typedvalues.split(value))
+        return list(typedvalues.split(_without_credentials(value)))
     except TypeError:
         # The texts of a client or of a request may be credentials, so only numbers are kept.
         names = [name for name in dir(value) if not name.startswith("_")]

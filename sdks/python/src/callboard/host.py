@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import asyncio
 import dataclasses
+import functools
 import importlib.util
 import itertools
 import threading
@@ -18,7 +19,7 @@ from uuid import uuid4
 
 import grpc
 
-from . import environment, logs, loophooks
+from . import environment, latereports, logs, loophooks
 from .actor import Actor, bind
 from .buildlabel import build_label
 from .connectionconfig import ConnectionConfig, Token
@@ -229,9 +230,21 @@ class Host:
                         closed.result()
                     else:
                         await self._wait_for_servers(signalled.result())
+                    await self._drain_despite_cancellation()
                 finally:
                     closed.cancel()
         LOG.info("drained")
+
+    async def _drain_despite_cancellation(self) -> None:
+        """The first cancellation of `serve` only requests a drain, also if one has begun. A
+        program's own signal handler often cancels it just after the SDK's handler has run.
+        """
+        draining = asyncio.create_task(self.drain())
+        try:
+            await asyncio.shield(draining)
+        except asyncio.CancelledError:
+            await draining
+            raise
 
     async def _wait_for_servers(self, servers: WebServers) -> None:
         timeout = self._config.drain_timeout
@@ -260,10 +273,15 @@ class Host:
         try:
             await self._connections.leave(permanent)
         finally:
-            if self._executor is not None:
-                self._executor.close()
             if self._monitor is not None:
                 self._monitor.stop()
+            executor, self._executor = self._executor, None
+            if executor is not None:
+                executor.close()
+                connect = functools.partial(
+                    Connections, self._config, executor, self._servers, self._discovers
+                )
+                await latereports.start(executor.attempts, connect, permanent)
 
     async def _or_failure(self, pick: Callable[[Connections | Supervisor], asyncio.Event]) -> None:
         connections = self._connections

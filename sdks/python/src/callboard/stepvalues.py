@@ -7,7 +7,7 @@ from typing import Any
 
 from google.protobuf.message import Message
 
-from . import jsontext, typedvalues
+from . import jsontext, typedvalues, valuedetails
 from .actor import default_codec
 from .codec import JSON, PROTOBUF, ExactCodec, any_payload, fill_payload, media_type
 from .errors import PayloadError
@@ -17,8 +17,10 @@ from .sortedsets import with_stable_order
 #: Larger arguments are sent as a hash.
 ARGUMENT_BYTES_MAX = 4096
 #: A value that its declared type cannot restore is stored as `{"$pythonTypes": ..., "value": ...}`.
-#: Any other value must stay unwrapped, because a host of 0.2.0 would misread the wrapper.
+#: The first field has a description of `typedvalues`, or an object with `valuedetails`.
 _TYPES = "$pythonTypes"
+#: With this content type, a host of 0.2.0 blocks the run instead of misreading the wrapper.
+_WRAPPER_TYPE = "application/x.callboard+json"
 
 
 class StepCodec:
@@ -28,7 +30,7 @@ class StepCodec:
         self._is_declared = kind not in (None, Any, object)
         self._codec = default_codec(kind, ExactCodec)
 
-    def encode(self, value: object) -> Payload:
+    def encode(self, value: object, *, details: bool = True) -> Payload:
         """Raises TypeError or ValueError if the value could not be decoded again."""
         if value is None:
             # An empty payload would decode to an empty message. `missing` rejects other types.
@@ -39,13 +41,13 @@ class StepCodec:
             payload = Payload()
             fill_payload(payload, self._codec, value)
             if not _has_types(value):
-                return payload
+                return self._with_details(value, payload) if details else payload
             plain, types = typedvalues.split(value)
         except (TypeError, NameError):  # the latter for an annotation that cannot be resolved
             plain, types = typedvalues.split(value)
             if self._is_declared and (types is None or self._codec.content_type != JSON):
                 raise
-        payload = _json({_TYPES: types, "value": plain})
+        payload = _wrap(types, plain)
         self.decode(payload)
         return payload
 
@@ -65,6 +67,9 @@ class StepCodec:
         if not _has_types(stored):
             value = codec.decode(payload)
             return with_stable_order(value) if self._is_declared else value
+        if isinstance(details := stored[_TYPES], dict):
+            value = codec.decode(_json(stored["value"]))
+            return with_stable_order(valuedetails.restore(value, details, typedvalues.join))
         try:
             return typedvalues.join(stored["value"], stored[_TYPES])
         except PayloadError:
@@ -72,6 +77,16 @@ class StepCodec:
             if not self._is_declared or _is_plain(value := codec.decode(_json(stored["value"]))):
                 raise
             return with_stable_order(value)
+
+    def _with_details(self, value: object, payload: Payload) -> Payload:
+        if not self._is_declared or payload.content_type != JSON:
+            return payload
+        try:
+            decoded = self._codec.decode(payload)
+        except PayloadError:  # Corrected code can read the result without repeating the step.
+            return payload
+        details = valuedetails.find(value, decoded, typedvalues.split)
+        return _wrap(details, jsontext.loads(payload.data)) if details else payload
 
 
 def fingerprint(name: str, arguments: tuple[object, ...]) -> Payload:
@@ -88,6 +103,10 @@ def fingerprint(name: str, arguments: tuple[object, ...]) -> Payload:
 
 def _json(plain: object) -> Payload:
     return Payload(content_type=JSON, data=jsontext.text(plain))
+
+
+def _wrap(types: object, plain: object) -> Payload:
+    return Payload(content_type=_WRAPPER_TYPE, data=jsontext.text({_TYPES: types, "value": plain}))
 
 
 def _is_plain(value: object) -> bool:

@@ -68,8 +68,12 @@ class Threads:
         """Releases a permit."""
         self._permits.release()
 
-    async def run(self, method: Callable[..., Any], arguments: tuple[object, ...]) -> Any:
-        """Runs a function in a thread, with the context variables of this task."""
+    async def run(
+        self, method: Callable[..., Any], arguments: tuple[object, ...], *, to_end: bool = False
+    ) -> Any:
+        """Runs a function in a thread, with the context variables of this task. With `to_end`, it
+        ignores a cancellation once the function has started.
+        """
         if self._pool is None:
             # An action that waits for another actor keeps its thread but releases its permit.
             self._pool = ThreadPoolExecutor(THREADS_MAX, "callboard-action")
@@ -84,8 +88,9 @@ class Threads:
         try:
             await waiter
         except asyncio.CancelledError:
-            job.cancel()
-            raise
+            if job.cancel() or not to_end:
+                raise
+            await join(job)
         finally:
             self._running -= 1
             self._ended(sum(cpu_times))
@@ -136,6 +141,15 @@ class Threads:
         """Shuts the pool down without waiting. Running threads exit when their action returns."""
         if self._pool is not None:
             self._pool.shutdown(wait=False, cancel_futures=True)
+
+
+async def join(job: Future[Any]) -> None:
+    """Waits for a thread's job to end, even if this task is cancelled."""
+    ended = asyncio.wrap_future(job)
+    while not ended.done():
+        with contextlib.suppress(asyncio.CancelledError):
+            await asyncio.wait([ended])
+    ended.exception()  # marks the exception as retrieved
 
 
 def _finished(taken: list[float], method: Callable[..., Any], *arguments: object) -> Any:

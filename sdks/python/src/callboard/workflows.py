@@ -134,6 +134,18 @@ class Workflow:
         if arguments:
             step.arguments.CopyFrom(fingerprint(name, arguments))
 
+        def encode(value: object) -> Payload:
+            try:
+                return execution.check_size(codec.encode(value))
+            except ValueError:
+                plain = execution.check_size(codec.encode(value, details=False))
+            execution.warn(
+                "FIELD_NOT_STORED",
+                f"the result of step {name!r} is too large to keep its time zones, subclasses and "
+                "unset fields; return less",
+            )
+            return plain
+
         def compensate(order: pb.UndoOperation) -> tuple[pb.WorkflowRequest, StepBody]:
             value = order.value
             return _undo_step(
@@ -142,11 +154,7 @@ class Workflow:
 
         if undo is not None:
             execution.compensations[self._prefix + name] = compensate
-        code = StepBody(
-            body,
-            lambda value: execution.check_size(codec.encode(value)),
-            arguments=copy.deepcopy(arguments),
-        )
+        code = StepBody(body, encode, arguments=copy.deepcopy(arguments))
         response = await self._request(name, code, step=step, has_undo=undo is not None)
         return codec.decode(response.value)
 
@@ -250,7 +258,7 @@ class Workflow:
             for task in tasks.values():
                 task.cancel()
             raise
-        winner = _checked(done.pop().result()).winner
+        winner = _checked(self._execution, done.pop().result()).winner
         for branch, rival in rivals.items():
             if branch != winner:
                 rival.lose()
@@ -278,7 +286,9 @@ class Workflow:
     async def restart(self, value: object = None) -> NoReturn:
         """Starts the function again with a new input and an empty journal."""
         payload = self._execution.encode(self._execution.definition.input, value)
-        _checked(await self._execution.request(pb.WorkflowRequest(restart=payload)))
+        _checked(
+            self._execution, await self._execution.request(pb.WorkflowRequest(restart=payload))
+        )
         raise AssertionError("the node ends the execution instead of accepting a restart")
 
     async def _call(self, name: str, kind: str, call: Call[T], undo: UndoCall[T] | None) -> T:
@@ -309,7 +319,9 @@ class Workflow:
     async def _request(
         self, name: str, body: StepBody | None = None, **fields: Any
     ) -> pb.WorkflowResponse:
-        return _checked(await self._execution.request(self._message(name, **fields), body))
+        return _checked(
+            self._execution, await self._execution.request(self._message(name, **fields), body)
+        )
 
 
 def _result_type(body: Any) -> Any:
@@ -336,12 +348,14 @@ class _Stopped(CallError, asyncio.TimeoutError):
     """A stopped operation. In older journals, a timer of asyncio may have stopped it."""
 
 
-def _checked(response: pb.WorkflowResponse) -> pb.WorkflowResponse:
+def _checked(execution: Execution, response: pb.WorkflowResponse) -> pb.WorkflowResponse:
     error = response.error
     if error.reason == "OPERATION_STOPPED":
         raise _Stopped(error.code, error.reason, error.message, metadata=error.metadata)
     if response.HasField("error"):
-        raise errorclasses.restore(CallError.from_proto(error), response.error_class)
+        raise errorclasses.restore(
+            CallError.from_proto(error), response.error_class, execution.warn
+        )
     return response
 
 

@@ -23,7 +23,7 @@ from .stepvalues import StepCodec
 from .streamcalls import StreamSink, StreamWriters
 from .streamwriter import StreamWriter
 from .telemetry import TurnSpan
-from .threads import Threads
+from .threads import Threads, join
 
 CHECKPOINT_BYTES_MAX = 16 * 1024
 _KEY_LENGTH = 32
@@ -158,8 +158,10 @@ class RunningStep:
         function = self._body.function
         arguments = copy.deepcopy(self._body.arguments)
         # A step takes no permit of the pool, because long steps would hold back plain actions.
-        is_async = inspect.iscoroutinefunction(function)
-        value = function(*arguments) if is_async else await self._threads.run(function, arguments)
+        if inspect.iscoroutinefunction(function):
+            value = function(*arguments)
+        else:
+            value = await self._threads.run(function, arguments, to_end=True)
         if not inspect.isawaitable(value):
             return value
         self._task = asyncio.current_task()
@@ -172,4 +174,4 @@ class RunningStep:
             # An abort cancels `asyncio.to_thread`, but its thread can still take effect.
             if self.attempt.aborted.is_set():
                 for thread in self._busy_threads.copy():
-                    await asyncio.wrap_future(thread)
+                    await join(thread)
