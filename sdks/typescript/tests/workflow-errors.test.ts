@@ -39,12 +39,12 @@ class Declined extends Error {
 
 function httpError(): Promise<never> {
   const response = { status: 404, url: "/?key=secret", body: "x".repeat(20_000), config: { token: "secret", transform() {} } };
-  const error = Object.assign(new Error("404"), { response, request: { token: "secret" }, reason: "gone" });
+  const error = Object.assign(new Error("404"), { response, request: { token: "secret" }, apiKey: "secret", headers: { Authorization: "secret" }, reason: "gone" });
   return Promise.reject(Object.assign(error, { cause: error }));
 }
 
 const ERRORS: Record<string, [body: () => unknown, isIntact: (error: any) => boolean]> = {
-  "a system error": [() => readFile("no-such-file"), (error) => error.code === "ENOENT" && error.message.startsWith("ENOENT")],
+  "a system error": [() => readFile("no-such-file"), (error) => error.own.code === "ENOENT" && error.own.message.startsWith("ENOENT")],
   "a cause": [() => Promise.reject(new Error("a", { cause: new Declined() })), ({ cause }) => cause instanceof Declined && cause.cents === 3],
   "an AggregateError": [() => Promise.any([Promise.reject(new Declined())]), (error) => error instanceof AggregateError && error.errors[0] instanceof Declined],
   "a DOMException": [() => AbortSignal.abort().throwIfAborted(), (error) => error instanceof DOMException && error.name === "AbortError"],
@@ -56,12 +56,40 @@ for (const [name, [body, isIntact]] of Object.entries(ERRORS)) {
   test(`${name} reaches a handler, and a step that takes it as an argument`, async () => {
     const warnings = await run(async (wf) => {
       const error = await caught(wf, body);
-      assert.deepEqual([isIntact(error), error instanceof ActorError, error.reason], [true, true, "ACTION_ERROR"]);
+      assert.deepEqual([error instanceof ActorError, isIntact(error), error.reason], [true, true, "ACTION_ERROR"]);
       assert.ok(await wf.step("report", (_, copy) => isIntact(copy), { args: [error] }));
     });
     assert.equal(warnings, "");
   });
 }
+
+test("a handler gets the operation's fields until it tests for the exception's class", async () => {
+  const decline = () => Promise.reject(Object.assign(new Declined("no funds"), { name: "Declined", code: 402 }));
+  const testing: Body = async (wf) => {
+    const error = await caught(wf, decline);
+    const fields = () => [error.name, error.code, error.message];
+    assert.match(String(error), /^ActorError: /);
+    assert.deepEqual(error instanceof ActorError && fields(), ["ActorError", Code.INTERNAL, "Declined: no funds"]);
+    assert.deepEqual(error instanceof Declined && fields(), ["Declined", 402, "no funds"]);
+    assert.equal(await wf.step("report", (_, copy) => copy.code, { args: [error] }), 402);
+  };
+  assert.equal(await run(testing), "");
+  assert.match(await run(async (wf) => assert.equal((await caught(wf, decline)).code, Code.INTERNAL)), /^AMBIGUOUS_FIELD.*error.own.code/);
+});
+
+test("a loser is reported if it takes an item from a queue, but not if it waits for a condition or a shared promise", async () => {
+  const losing = (branch: (take: () => Promise<unknown>) => () => unknown, item?: string) =>
+    run(async (wf) => {
+      const takers: ((item: unknown) => void)[] = [];
+      await wf.race("r", { lost: branch(() => new Promise((resolve) => takers.push(resolve))), won: (wf) => wf.now("now") });
+      takers.shift()?.(item);
+      await wf.now("later");
+    });
+  assert.match(await losing((take) => take, "item"), /^OVERLAPPING_WAITS.*"r\/lost"/);
+  assert.match(await losing((take) => async () => void (await take()), "item"), /^OVERLAPPING_WAITS/);
+  assert.equal(await losing((take) => async () => take().then(() => "label")), "");
+  assert.equal(await losing((take, shared = take()) => async () => shared, "item"), "");
+});
 
 test("a read of a field that was not stored is reported", async () => {
   assert.match(await run(async (wf) => (await caught(wf, httpError)).response.body), /^FIELD_NOT_STORED.*"body"/);
@@ -73,7 +101,7 @@ test("the cause of an ActorError is not stored", async () => {
 });
 
 test("a handler can pass on the code of a system error", async () => {
-  const failed = run(async (wf) => Promise.reject(new ActorError((await caught(wf, () => readFile("no-such-file"))).code, "NO_FILE", "No file.")));
+  const failed = run(async (wf) => Promise.reject(new ActorError((await caught(wf, () => readFile("no-such-file"))).own.code, "NO_FILE", "No file.")));
   await assert.rejects(failed, { code: Code.INTERNAL, reason: "NO_FILE" });
 });
 

@@ -39,11 +39,13 @@ async function start(body: Body) {
 }
 
 test("a replay and an undo receive dates, maps and messages", async () => {
-  const value = [new Uint8Array([1]).buffer, new Float32Array([NaN, 2]), new Date(5), new Map([[1n, new Set([Buffer.from("a")])]]), undefined, { $: ["Date", 1] }, [create(Int64ValueSchema, { value: 7n })]];
+  const value = [new Uint8Array([1]).buffer, new Float32Array([NaN, 2]), new Date(5), new Map([[1n, new Set([Buffer.from("a")])]]), undefined, { a: undefined }, { $: ["Date", 1] }, [create(Int64ValueSchema, { value: 7n })]];
   const seen: unknown[] = [];
   const run = await start(async (wf) => {
     seen.push(await wf.step("all", () => value, { undo: (result) => seen.push(result) }));
     assert.deepEqual(await wf.step("lookalike", () => ({ $js: 1 })), { $js: 1 });
+    assert.equal((await wf.step("match", () => /(?<digit>\d)/.exec("a1")))?.groups?.["digit"], "1");
+    assert.deepEqual(await wf.step("rows", () => Object.assign([1], { parse() {} })), [1]);
     assert.equal(await wf.step("none", () => undefined as never, { result: DurationSchema }), undefined);
     throw new ActorError(Code.ABORTED, "DONE", "Done.");
   });
@@ -74,7 +76,7 @@ test("an error keeps its class and fields, and still fails the run", async () =>
       }
     }
     const error: unknown = await wf.step("connect", () => Promise.reject(new Down("refused")), { retry: { attempts: 1 } }).catch((thrown) => thrown);
-    assert.equal(Object(error).code, "down");
+    assert.equal(Object(error).own.code, "down");
     assert.equal(error instanceof Down && error.describe(), "down since 5");
     assert.deepEqual([ActorError, RangeError, TypeError].map((type) => error instanceof type), [true, true, false]);
     await wf.now("replayed");
@@ -117,7 +119,10 @@ test("a timer blocks a run if it wins against an async function", async () => {
 
 const DELAYS: Record<string, (wf: Workflow) => Promise<unknown>> = {
   "a timer": () => new Promise((resolve) => setTimeout(resolve, 700)),
-  "a race of timers": () => pause(5).then(() => Promise.race([pause(5), pause(500)])),
+  "a race of timers": () => pause(5).then(() => {
+    const loser = new AbortController();
+    return Promise.race([pause(5), pause(60_000, undefined, { signal: loser.signal })]).finally(() => loser.abort());
+  }),
   "a timer that wins wf.race": (wf) => wf.race("race", { never: (wf) => wf.signal("never"), nap: () => pause(50) }),
 };
 for (const [name, delay] of Object.entries(DELAYS)) {
@@ -193,6 +198,10 @@ const LOST_RACES: Record<string, (wf: Workflow) => Promise<() => unknown>> = {
     await Promise.race([wf.signal("stop"), expired]);
     return async () => (await wf.scope("next").signal("stop", { timeout: 0 }))?.value;
   },
+  "a new wait, also if a callback labels the loser": async (wf) => {
+    await Promise.race([wf.signal("stop").then((value) => ({ kind: "stop", value })), wf.now("won")]);
+    return async () => (await wf.scope("next").signal("stop", { timeout: 0 }))?.value;
+  },
   "the same promise": async (wf) => {
     const stop = wf.signal("stop");
     await Promise.any([stop, wf.now("won")]);
@@ -222,7 +231,7 @@ const ACTIVE_LOSERS: Record<string, Body> = {
     await Promise.race([stop, wf.step("two", () => 2)]);
   },
   "has lost inside an async function": (wf) => Promise.race([(async () => await wf.signal("stop"))(), wf.step("one", () => 1)]),
-  "has lost with a callback": (wf) => Promise.race([wf.signal("stop").then(() => true), wf.step("one", () => 1)]),
+  "has lost with a callback": (wf) => Promise.race([wf.signal("stop").then((value) => String(value)), wf.step("one", () => 1)]),
 };
 for (const [name, lose] of Object.entries(ACTIVE_LOSERS)) {
   test(`a wait that ${name} leaves a signal to a later wait`, async () => {

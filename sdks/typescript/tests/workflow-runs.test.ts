@@ -16,7 +16,7 @@ import { Int64ValueSchema, StringValueSchema } from "@bufbuild/protobuf/wkt";
 import { z } from "zod";
 
 import type { AnyActor, HostedWorkflow } from "@callboard/sdk";
-import { ActorError, Code, codecs, defineActor, defineWorkflow, jsonValue, toRun } from "@callboard/sdk";
+import { ActorError, Code, codecs, defineActor, defineWorkflow, jsonValue, serve, silentLogger, toRun } from "@callboard/sdk";
 import { fetchHandler } from "@callboard/sdk/http";
 import { TestNode } from "@callboard/sdk/testing";
 
@@ -154,6 +154,24 @@ test("a fetch handler continues a suspended run with exact values", async (t) =>
   await Promise.all([once(site, "status 503"), until(() => run.start(2n ** 70n).catch(() => false), Boolean)]);
   await run.signal("add", 1n);
   assert.equal(await run.result(), 2n ** 70n + 1n);
+});
+
+test("an undo runs again after a step that has outlived its host", async (t) => {
+  const events = new EventEmitter();
+  const trip = defineWorkflow({
+    name: "Trip",
+    run: (wf) => wf.step("book", () => (events.emit("running"), once(events, "booked")), { retry: { attempts: 1 }, undo: (rooms) => events.emit("undone", rooms) }),
+  });
+  const node = await TestNode.start({ logger: silentLogger });
+  t.after(() => node.stop());
+  const host = await serve({ ...node.connection, workflows: [trip], drainTimeout: 0, handleSignals: false, logger: silentLogger });
+  const run = node.client.workflow(trip, "a");
+  await Promise.all([once(events, "running"), run.start()]);
+  await host.stop();
+  await node.deploy([], [trip]);
+  await assert.rejects(run.result());
+  events.emit("booked", "room 7");
+  assert.deepEqual(await once(events, "undone", { signal: AbortSignal.timeout(60_000) }), [["room 7"]]);
 });
 
 test("an old node gets no workflows", async () => {

@@ -3,6 +3,9 @@ import type { Client, Workflow } from "@callboard/sdk";
 import { declareWorkflow, defineWorkflow, jsonValue, toRun } from "@callboard/sdk";
 import { connect } from "@callboard/sdk/browser";
 
+import { CountdownDef, defineCountdown } from "./gen/acme/v1/matrix_actor.js";
+import type { Tick } from "./gen/acme/v1/matrix_pb.js";
+
 const ship = declareWorkflow({ name: "Ship", input: jsonValue<string>(), result: jsonValue<number>() });
 
 const order = defineWorkflow({
@@ -48,3 +51,12 @@ const staged = defineWorkflow({
 });
 declare function helper(wf: Workflow): Promise<void>;
 export const stage: Promise<{ stage: string } | undefined> = client.workflow(staged, "a").customStatus();
+
+defineCountdown(async (wf, { n }) => {
+  wf.setStatus({ n });
+  // @ts-expect-error: the field of the generated status has another type
+  wf.setStatus({ n: "1" });
+});
+export const tick: Promise<Tick | undefined> = client.workflow(CountdownDef, "a").customStatus();
+// @ts-expect-error: the generated status has no such field
+void client.workflow(CountdownDef, "a").customStatus().then((status) => status?.stage);

@@ -35,6 +35,8 @@ export class AttemptRegistry implements AttemptReporter {
   readonly updates = new StepUpdates();
   readonly #attempts = new Map<Attempt, { sentAt: number; reachedAt: number; hasCheckpoint: boolean }>();
   readonly #unstarted = new Set<Unstarted>();
+  /** The attempts that still ran when the host stopped, each with the function that reports its end. */
+  readonly #abandoned = new WeakMap<Attempt, (attempt: Attempt) => void>();
   #timer: NodeJS.Timeout | undefined;
   #now = 0;
 
@@ -47,7 +49,7 @@ export class AttemptRegistry implements AttemptReporter {
     if ([...this.#unstarted].some(({ since }) => this.#now - since < UNSTARTED_MAX_MS)) {
       return true;
     }
-    return [...this.#attempts.keys()].some(({ abortedAt = Infinity }) => abortedAt > performance.now() - ABORTED_MAX_MS);
+    return [...this.#attempts.keys()].some(({ report, abortedAt = Infinity }) => report !== undefined || abortedAt > performance.now() - ABORTED_MAX_MS);
   }
 
   /** Adds a session that has registered, and reports all attempts. */
@@ -57,9 +59,12 @@ export class AttemptRegistry implements AttemptReporter {
     this.#unstarted.forEach((step) => void this.#reportUnstarted(step));
   }
 
-  /** Aborts all attempts, because the host has stopped. */
-  close(): void {
-    this.#attempts.forEach((_, attempt) => attempt.abort());
+  /** Aborts all attempts, because the host has stopped. Calls `onLateEnd` for each later end that matters to its run. */
+  close(onLateEnd: (attempt: Attempt) => void): void {
+    for (const attempt of this.#attempts.keys()) {
+      this.#abandoned.set(attempt, onLateEnd);
+      attempt.abort();
+    }
     this.#attempts.clear();
     this.#unstarted.clear();
   }
@@ -76,6 +81,10 @@ export class AttemptRegistry implements AttemptReporter {
   async update(attempt: Attempt): Promise<void> {
     const entry = this.#attempts.get(attempt);
     if (entry === undefined) {
+      if (attempt.report !== undefined && (attempt.step.undo !== undefined || !attempt.endedByAbort)) {
+        this.#abandoned.get(attempt)?.(attempt);
+        this.#abandoned.delete(attempt);
+      }
       return;
     }
     const { execution, step, report, unsavedCheckpoint: checkpoint } = attempt;

@@ -6,6 +6,8 @@ import type { CallboardError } from "../errors.js";
 import type { Topology, Welcome } from "../gen/callboard/host/v1/host_pb.js";
 import { pause } from "../wire/backoff.js";
 import type { ChannelFactory } from "../wire/channel-factory.js";
+import type { Attempt } from "../workflow/attempt.js";
+import { AttemptRegistry } from "./attempt-registry.js";
 import type { ConnectionEvents } from "./node-connection.js";
 import { NodeConnection } from "./node-connection.js";
 import { NodeDirectory } from "./node-directory.js";
@@ -14,6 +16,8 @@ import type { SessionConfig } from "./session.js";
 
 /** How often a draining host checks whether its steps have ended. */
 const DRAIN_POLL_MS = 10;
+/** How long a stopped host tries to report a step that has ended late. */
+const LATE_REPORT_MAX_MS = 10_000;
 
 /** Which nodes a host serves: all nodes of the cluster, or only the configured one. */
 export type HostMode = "cluster" | "sidecar";
@@ -58,6 +62,8 @@ export class ConnectionManager implements ConnectionEvents {
   /** Set once the host drains. It reconnects until `#stopping`. */
   #drain: { readonly permanent: boolean } | undefined;
   #stopping = false;
+  /** The connections that report steps after this host has stopped. */
+  #late: ConnectionManager | undefined;
   #becomeReady!: () => void;
   #failReady!: (error: Error) => void;
   #becomeClosed!: () => void;
@@ -117,6 +123,18 @@ export class ConnectionManager implements ConnectionEvents {
   #drainSteps(permanent: boolean): boolean {
     const busy = [...this.#connections.values()].filter((link) => !link.requestDrain(permanent));
     return busy.length === 0 && !this.#config.attempts.delaysDrain;
+  }
+
+  /**
+   * Reconnects to report a body that has outlived the host, so that its undo runs after its effect. Staying connected
+   * instead would keep the process alive for a promise that never settles.
+   */
+  #reportLate(attempt: Attempt): void {
+    if (this.#late === undefined || this.#late.#stopping) {
+      this.#late = new ConnectionManager({ ...this.#config, attempts: new AttemptRegistry(), drainMs: LATE_REPORT_MAX_MS, changed: () => {} });
+    }
+    this.#late.#config.attempts.add(attempt);
+    void this.#late.stop(this.#drain?.permanent ?? false);
   }
 
   // === connection events ===
@@ -235,7 +253,7 @@ export class ConnectionManager implements ConnectionEvents {
   #closeIfDone(): void {
     if (this.#stopping && this.#draining.size === 0) {
       this.#failReady(new Error("The host was stopped before its actor types were registered."));
-      this.#config.attempts.close();
+      this.#config.attempts.close((attempt) => this.#reportLate(attempt));
       this.#becomeClosed();
     }
   }

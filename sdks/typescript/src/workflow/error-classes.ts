@@ -11,11 +11,11 @@ import { readJson } from "../json/read.js";
 import { writeJson } from "../json/write.js";
 import { currentOrigin } from "../turn/unawaited-errors.js";
 import type { Stored, StoredObject } from "./error-fields.js";
-import { classNames, ERROR_CLASS_BYTES_MAX, ErrorWriter } from "./error-fields.js";
+import { classNames, ERROR_CLASS_BYTES_MAX, ErrorWriter, STANDARD_FIELDS } from "./error-fields.js";
 import { untag } from "./tagged.js";
 
 /** A handler for any `CallboardError` decides by these fields. Only code that asks for a class sees that class's own. */
-const OPERATION_FIELDS = new Set(["reason", "retry", "fromActor", "crashed", "metadata"]);
+const OPERATION_FIELDS = new Set(["name", ...STANDARD_FIELDS]);
 const HIDDEN_FIELDS = new Set(["message", "cause", "_zod"]);
 const NO_CLASS: StoredObject = { js: [], fields: [], missing: [] };
 
@@ -24,6 +24,8 @@ interface Received {
   readonly stored: StoredObject;
   /** An error of the standard class. */
   readonly plain: object;
+  /** The kind of class that `instanceof` has matched. */
+  matched?: "own" | "standard";
 }
 
 const received = new WeakMap<object, Received>();
@@ -47,7 +49,7 @@ export function describeError(thrown: unknown): string {
 /** Creates the error of an operation. */
 export function restoreError(wire: CallError, description: string): Error {
   try {
-    return createError(wire, readJson(description) as StoredObject);
+    return createError(wire, { ...(readJson(description) as StoredObject), hidesOwn: true });
   } catch {
     // There is no class, or it is that of a child in another language.
     return createError(wire, NO_CLASS);
@@ -58,7 +60,8 @@ export function restoreError(wire: CallError, description: string): Error {
 export function storeError(error: Error, writer: ErrorWriter = new ErrorWriter(storeError)): StoredObject {
   const stored = received.get(error)?.stored ?? writer.error(error);
   const wire = wireErrorOf(error) ?? (isCallboardError(error) ? errorToWire(error, error.fromActor) : undefined);
-  return wire === undefined ? stored : { ...stored, wire: Buffer.from(toBinary(CallErrorSchema, wire)).toString("base64") };
+  const hidesOwn = stored.hidesOwn === true && received.get(error)?.matched !== "own";
+  return wire === undefined ? stored : { ...stored, hidesOwn, wire: Buffer.from(toBinary(CallErrorSchema, wire)).toString("base64") };
 }
 
 /** The inverse of `storeError`, also for the fields of an error. */
@@ -71,13 +74,37 @@ export function restore(stored: Stored): unknown {
 
 function createError(wire: CallError | undefined, stored: StoredObject): Error {
   const error = wire === undefined ? new Error() : errorFromWire(wire);
-  received.set(error, { wire, stored, plain: Object.create(Object.getPrototypeOf(error)) });
-  for (const base of stored.js?.length ? [Error, DOMException] : []) {
+  const entry: Received = { wire, stored, plain: Object.create(Object.getPrototypeOf(error)) };
+  received.set(error, entry);
+  for (const base of stored.js?.length || stored.fields.length ? [Error, DOMException] : []) {
     if (!Object.hasOwn(base, Symbol.hasInstance)) {
       Reflect.defineProperty(base, Symbol.hasInstance, { value: hasInstance, configurable: true });
     }
   }
-  return addFields(error, stored.fields.filter(([name]) => wire === undefined || !OPERATION_FIELDS.has(name)), stored.missing);
+  const hidden = stored.hidesOwn ? stored.fields.filter(([name]) => OPERATION_FIELDS.has(name)) : [];
+  if (stored.hidesOwn) {
+    // The inherited `toString` would count as a read of the name.
+    const { name } = error;
+    const toString = (): string => (entry.matched === "own" ? Object.getPrototypeOf(error).toString.call(error) : `${name}: ${error.message}`);
+    Object.defineProperty(error, "toString", { value: toString, writable: true, configurable: true });
+    Object.defineProperty(error, "own", { value: addFields({}, hidden, []), writable: true, configurable: true });
+  }
+  // The operation's message contains the exception's, so only the other fields can mislead.
+  hidden.forEach(([name]) => name === "message" || warnOnRead(error, name, entry));
+  return addFields(error, stored.fields.filter((field) => !hidden.includes(field)), stored.missing);
+}
+
+/** Reports a read of the operation's field by a handler that has tested for no class, and so may mean the exception's. */
+function warnOnRead(error: Error, name: string, entry: Received): void {
+  let value: unknown = Reflect.get(error, name);
+  const get = (): unknown => {
+    if (entry.matched === undefined) {
+      const advice = `For the exception's own value, read error.own.${name}, or first test for its class with instanceof. Otherwise, first call isCallboardError.`;
+      currentOrigin()?.branches?.warn("AMBIGUOUS_FIELD", `The function reads "${name}" of a step's error, and gets the value of the operation. ${advice}`);
+    }
+    return value;
+  };
+  Object.defineProperty(error, name, { get, set: (next) => void (value = next) });
 }
 
 function addFields<T extends object>(owner: T, fields: StoredObject["fields"], missing: readonly string[]): T {
@@ -93,16 +120,19 @@ function addFields<T extends object>(owner: T, fields: StoredObject["fields"], m
 
 /** It does not throw, because a handler may be correct without the field. */
 function warnOfMissing(name: string): void {
-  const problem = `The function reads the field "${name}" of an error, which was not stored because it is too large or is not data.`;
+  const problem = `The function reads the field "${name}" of an error, which was not stored because it is too large, is not data or may be a credential.`;
   currentOrigin()?.branches?.warn("FIELD_NOT_STORED", `${problem} Catch the error inside the step, and return or throw the values that you need.`);
 }
 
 /** Implements `instanceof` for all subclasses of `Error`. It differs from the default only for restored errors. */
 function hasInstance(this: { prototype: object }, value: any): boolean {
+  const entry = received.get(value);
+  if (entry !== undefined && this !== Error && isOrdinaryInstance.call(this, entry.plain)) {
+    entry.matched ??= "standard";
+  }
   if (isOrdinaryInstance.call(this, value)) {
     return true;
   }
-  const entry = received.get(value);
   if (entry === undefined || isOrdinaryInstance.call(this, entry.plain)) {
     return entry !== undefined;
   }
@@ -111,6 +141,7 @@ function hasInstance(this: { prototype: object }, value: any): boolean {
   if (className === undefined || !js?.includes(className)) {
     return false;
   }
+  entry.matched = "own";
   // A getter of the class may be able to compute a missing field.
   missing.filter((name) => name in this.prototype && Object.getOwnPropertyDescriptor(value, name)?.get).forEach((name) => delete value[name]);
   addFields(Object.setPrototypeOf(value, this.prototype), fields.filter(([name]) => OPERATION_FIELDS.has(name)), []);

@@ -10,6 +10,8 @@ export interface StoredObject {
   readonly js?: readonly string[];
   /** The protobuf form of a nested `CallboardError`, in base64. */
   readonly wire?: string;
+  /** Set for an operation's error that no `instanceof` has matched with one of its own classes. */
+  readonly hidesOwn?: boolean;
   readonly fields: (readonly [string, Stored])[];
   /** The names of the fields that are too large or are not data. */
   readonly missing: string[];
@@ -21,10 +23,12 @@ export const ERROR_CLASS_BYTES_MAX = 16 * 1_024;
 const DEPTH_MAX = 8;
 /** Matches the fields of a response that can hold cookies or keys. */
 const CREDENTIAL_FIELD = /(headers?|url)$/i;
+/** Matches the names that usually hold credentials, at any depth. */
+const CREDENTIAL_NAME = /(authorization|cookies?|credentials?|password|secret|token|(api|access|private|secret).?key|dsn|connection.?string)$|^_?auth$/i;
 /** The number of fields that are examined in one error, at all depths. */
 const FIELDS_MAX = 1_000;
 const STANDARD_CLASSES = new Set(["Object", "Error", "CallboardError", "ActorError"]);
-const STANDARD_FIELDS = new Set(["message", "code", "reason", "retry", "retryAfterMs", "fromActor", "crashed", "metadata", "details", "replyMetadata"]);
+export const STANDARD_FIELDS = new Set(["message", "code", "reason", "retry", "retryAfterMs", "fromActor", "crashed", "metadata", "details", "replyMetadata"]);
 /** HTTP clients keep credentials in these fields, so their objects are not stored. */
 const REQUEST_FIELDS = new Set(["config", "options", "request", "req"]);
 
@@ -86,11 +90,11 @@ export class ErrorWriter {
     if (Array.isArray(value) && value.some((item) => item instanceof Error)) {
       return { items: value.map((item) => this.#field(name, item)) };
     }
-    if (typeof value === "object" && value !== null && REQUEST_FIELDS.has(name)) {
+    if (isCredential(name, value)) {
       throw new TypeError("The field may contain credentials.");
     }
     try {
-      const whole = { value: tag(value) };
+      const whole = { value: tag(value, { omits: isCredential }) };
       if (sizeOf(whole) > ERROR_CLASS_BYTES_MAX) {
         throw new RangeError("The field is too large.");
       }
@@ -110,6 +114,11 @@ export class ErrorWriter {
 /** Returns the names of the classes that are not standard, the most specific first. */
 export function classNames(prototype: object | null): string[] {
   return ownPrototypes(prototype).map(({ constructor }) => constructor.name);
+}
+
+function isCredential(name: string, value: unknown): boolean {
+  const isObject = typeof value === "object" && value !== null;
+  return CREDENTIAL_NAME.test(name) ? isObject || typeof value === "string" : isObject && !Array.isArray(value) && REQUEST_FIELDS.has(name);
 }
 
 function ownPrototypes(prototype: object | null): object[] {

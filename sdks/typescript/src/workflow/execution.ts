@@ -8,6 +8,7 @@ import { NO_VALUE } from "../codec.js";
 import { badArgument, CallboardError, Code, errorToWire, isCallboardError, messageOf } from "../errors.js";
 import type { ForeignWait, UndoOperation, WorkflowFinish, WorkflowRequest, WorkflowResponse } from "../gen/callboard/host/v1/workflow_pb.js";
 import type { CallError, Payload } from "../gen/callboard/type/v1/type_pb.js";
+import { isPlain } from "../json/plain.js";
 import type { Logger } from "../logger.js";
 import { BrokenSchemaError } from "../schema.js";
 import { stackTrace } from "../stack.js";
@@ -23,6 +24,7 @@ import type { HostedWorkflow } from "./definition.js";
 import { describeError, restoreError, wireErrorOf } from "./error-classes.js";
 import { Workflow } from "./handle.js";
 import { mainCause } from "./unread-exceptions.js";
+import { asJson } from "./values.js";
 
 /** The connection of executions to their node: a host session or an HTTP request. */
 export interface WorkflowEnvironment {
@@ -249,7 +251,7 @@ export class WorkflowExecution implements BranchObserver {
     if (encoded.data.length > limit) {
       throw new RangeError(`The value has ${encoded.data.length} bytes, the limit is ${limit}. Store it elsewhere, and pass a reference.`);
     }
-    return encoded;
+    return this.#environment.onlyJson ? asJson(encoded) : encoded;
   }
 
   /** Decodes a value. A failure is an ordinary exception, as in `encode`. */
@@ -268,7 +270,8 @@ export class WorkflowExecution implements BranchObserver {
     }
     const message = step === undefined ? "a workflow function failed unexpectedly" : "a step failed unexpectedly";
     this.#environment.logger.log("error", message, { run: addressText(this.spec.actor), ...(step && { step }), error: thrown });
-    return { ...errorToWire(thrown), message: String(thrown).slice(0, MESSAGE_LENGTH_MAX) };
+    const text = isPlain(thrown) && "message" in thrown ? String(thrown.message) : String(thrown);
+    return { ...errorToWire(thrown), message: text.slice(0, MESSAGE_LENGTH_MAX) };
   }
 
   #deliver(response: WorkflowResponse): void {

@@ -28,7 +28,7 @@ import { RaceBranch } from "./race-branch.js";
 import { SignalPromise, SignalWait } from "./signal-wait.js";
 import type { Step, StepContext } from "./step.js";
 import { runStep } from "./step.js";
-import { ANY_VALUE, declaredResult, fingerprint } from "./values.js";
+import { ANY_VALUE, declaredResult, fingerprint, TAGGED_VALUE } from "./values.js";
 
 /** A limit on concurrency, on rate, or on both. All runs that use the same workflow and key share it. */
 export interface Limit {
@@ -121,7 +121,7 @@ export class Workflow<Signals = AnySignals, Input = unknown, Status = unknown> {
     const context = new AsyncResource(CONTEXT_TYPE);
     const codec = options.result === undefined ? ANY_VALUE : declaredResult(codecOf(options.result));
     const compensation = undo && this.#compensation(codec, (order, result) => this.#undoStep(order, (step) => undo(result, step), context));
-    const copy = args && this.#execution.encode(ANY_VALUE, args, Infinity, `The arguments of the step "${name}"`);
+    const copy = args && this.#execution.encode(TAGGED_VALUE, args, Infinity, `The arguments of the step "${name}"`);
     const body = copy ? (step: StepContext) => run(step, ...ANY_VALUE.decode(copy)) : run;
     const settings = args?.length ? { ...settingsOf(options), arguments: fingerprint(args) } : settingsOf(options);
     return this.#step({ name: this.#fullName(name), shielded: this.#shielded, undo: compensation, settings, codec, context, body });
@@ -194,7 +194,7 @@ export class Workflow<Signals = AnySignals, Input = unknown, Status = unknown> {
       for (const [branch, run] of Object.entries<(wf: Workflow<Signals, Input, Status>) => unknown>(branches)) {
         const { spec: { actor, action }, branches: scheduler } = this.#execution;
         const race = new RaceBranch(scheduler, `${operation.name}/${branch}`, this.#enclosingRace());
-        const outcome = runAs({ actor, action, branches: scheduler, race }, async () => ({ winner: branch, value: await run(this.scope(`${name}/${branch}`)) }));
+        const outcome = runAs({ actor, action, branches: scheduler, race }, async () => ({ winner: branch, value: await race.start(run, this.scope(`${name}/${branch}`)) }));
         const report = (): void => {
           this.#execution.checkBranch(operation.name);
           this.#execution.request(operation, { case: "raceBranch", value: branch }, decide, reject);
@@ -283,8 +283,8 @@ export class Workflow<Signals = AnySignals, Input = unknown, Status = unknown> {
   #start<T>({ name, shielded }: Operation, start: Parameters<typeof handled<T>>[0]): Promise<T> {
     const promise: Promise<T> & { [OPERATION]?: true } = handled(start);
     promise[OPERATION] = true;
-    if (this.#execution.hasRaces && !shielded) {
-      this.#enclosingRace()?.add(name, promise);
+    if (this.#execution.hasRaces) {
+      this.#enclosingRace()?.add(name, promise, shielded === true);
     }
     return promise;
   }

@@ -1,8 +1,8 @@
 /**
  * Follows the `Promise.race` and `Promise.any` calls of one execution, whose losers keep running.
  *
- * A race of a signal's own promise is fully visible. The promise of an async function or a `then` is opaque: it may
- * contain any wait, and its code may need the signal. Such a wait is never paused, and only reported.
+ * A race of a signal's own promise is fully visible. The promise of an async function or of a `then` with effects is
+ * opaque: it may contain any wait, and its code may need the signal. Such a wait is never paused, and only reported.
  */
 import type { Branches } from "./branches.js";
 import { callSite } from "./call-site.js";

@@ -1,5 +1,9 @@
 /** Counts the readers of a wait for a signal, so that a wait without any can be paused. */
 
+/** An arrow function without calls and assignments, such as `() => true` or `(value) => ({ value })`, without its strings. */
+const PURE_FUNCTION = /^\(?[\w$\s,{}]*\)?\s*=>\s*\(?(?![^]*\b(?:new|delete|await|throw)\b)[\w$\s,.:;!?{}[\]]*\)?$/;
+const STRING = /"[^"\\]*"|'[^'\\]*'/g;
+
 export class SignalWait {
   /** The operation's name. */
   readonly name: string;
@@ -7,7 +11,7 @@ export class SignalWait {
   isPaused = false;
   hasEnded = false;
   readonly #sendPause: (isPaused: boolean) => void;
-  /** True once the function has awaited the wait, or has given it a callback. Such a reader never leaves. */
+  /** True once the function has awaited the wait, or has given it a callback with an effect. Such a reader never leaves. */
   #isAwaited = false;
   #openRaces = 0;
   #endedRaces = 0;
@@ -75,7 +79,12 @@ export class SignalPromise<T> extends Promise<T> {
   }
 
   override then<A = T, B = never>(onValue?: ((value: T) => A | PromiseLike<A>) | null, onError?: ((error: any) => B | PromiseLike<B>) | null): Promise<A | B> {
+    const derived = this.outcome.then(onValue, onError);
+    // Any other callback may have an effect, such as setting a flag, and so needs its signal even after a lost race.
+    if (!onError && PURE_FUNCTION.test(String(onValue).replace(STRING, ""))) {
+      return new SignalPromise(derived, this.wait);
+    }
     this.wait.read();
-    return this.outcome.then(onValue, onError);
+    return derived;
   }
 }

@@ -5,8 +5,10 @@ import { isPlain } from "../json/plain.js";
 import { writeJson } from "../json/write.js";
 
 interface TagOptions {
-  /** Sorts keys, sets and maps. */
+  /** For comparisons: sorts keys, sets and maps, and ignores undefined properties and those of arrays. */
   readonly sorts?: boolean;
+  /** Selects the properties to leave out. */
+  readonly omits?: (name: string, value: unknown) => boolean;
   /** Converts an error to JSON. */
   readonly writeError?: (error: Error) => unknown;
 }
@@ -24,6 +26,7 @@ const READERS = new Map<string, (content: any) => unknown>([
   ["Uint8Array", (text) => new Uint8Array(Buffer.from(text, "base64"))],
   ["ArrayBuffer", (text) => new Uint8Array(Buffer.from(text, "base64")).buffer],
   ...NUMBER_ARRAYS.map((type) => [type.name, (items: unknown) => Reflect.construct(type, [items])] as const),
+  ["Array", ([items, properties]) => Object.defineProperties(items, Object.getOwnPropertyDescriptors(properties))],
   ["Set", (items) => new Set(items)],
   ["Map", (entries) => new Map(entries)],
   ["Object", Object.fromEntries],
@@ -37,7 +40,11 @@ export function tag(value: unknown, options: TagOptions = {}): unknown {
     return options.sorts ? tagged.map((item) => [writeJson(item, "argument") ?? "", item] as const).sort(([a], [b]) => (a < b ? -1 : 1)).map(([, item]) => item) : tagged;
   };
   if (value === undefined || typeof value === "bigint" || (typeof value === "number" && !Number.isFinite(value))) return special(typeof value, String(value));
-  if (Array.isArray(value)) return Array.from(value, (item) => tag(item, options));
+  if (Array.isArray(value)) {
+    const tagged = Array.from(value, (item) => tag(item, options));
+    const names = options.sorts ? [] : propertyNames(value);
+    return names.length === 0 ? tagged : special("Array", [tagged, tag(Object.fromEntries(names.map((name) => [name, Reflect.get(value, name)])), options)]);
+  }
   if (types.isDate(value)) return special("Date", value.toJSON() ?? "");
   if (value instanceof URL) return special("URL", value.href);
   if (types.isUint8Array(value)) return special(Buffer.isBuffer(value) ? "Buffer" : "Uint8Array", Buffer.from(value).toString("base64"));
@@ -47,8 +54,21 @@ export function tag(value: unknown, options: TagOptions = {}): unknown {
   if (types.isSet(value)) return special("Set", items(value));
   if (types.isMap(value)) return special("Map", items(value as Map<unknown, unknown>));
   if (!isPlain(value)) return value;
-  const entries = items(Object.entries(value).filter(([, item]) => item !== undefined));
+  const entries = items(Object.entries(value).filter(([name, item]) => !(options.sorts && item === undefined) && !options.omits?.(name, item)));
   return Object.hasOwn(value, "$") ? special("Object", entries) : Object.fromEntries(entries);
+}
+
+/** Returns true if an array at any depth of a JSON value has properties, which JSON drops. */
+export function hasArrayProperties(value: unknown): boolean {
+  if (Array.isArray(value)) {
+    return propertyNames(value).length > 0 || value.some(hasArrayProperties);
+  }
+  return isPlain(value) && Object.values(value).some(hasArrayProperties);
+}
+
+/** Omits the `input` of a regular expression's match, because each match would store the whole text. */
+function propertyNames(array: unknown[]): string[] {
+  return Object.keys(array).slice(array.length).filter((name) => name !== "input" || !("groups" in array));
 }
 
 /** The inverse of `tag`. */

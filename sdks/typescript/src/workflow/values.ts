@@ -12,42 +12,58 @@ import { JSON_TYPE, jsonCodec, mediaType } from "../codec.js";
 import type { Payload } from "../gen/callboard/type/v1/type_pb.js";
 import { writeJson } from "../json/write.js";
 import { restore, storeError } from "./error-classes.js";
-import { tag, untag } from "./tagged.js";
+import { hasArrayProperties, tag, untag } from "./tagged.js";
 
 /** Larger arguments are sent as a hash. */
 const ARGUMENT_BYTES_MAX = 4_096;
 const PLAIN = jsonCodec<any>();
 
-/** The codec of a value without a declared type. Plain JSON is stored as it is. */
-export const ANY_VALUE: Codec<any> = {
+/** With this content type, a host of 0.2.0 blocks the run instead of misreading the tags. */
+const TAGGED_TYPE = "application/x.callboard+json";
+
+/** The codec that always writes tags. It also reads plain JSON. */
+export const TAGGED_VALUE: Codec<any> = {
   typeName: "",
   schema: undefined,
   encode(value) {
-    try {
-      if (!isWrapped(value)) {
-        return PLAIN.encode(value);
-      }
-    } catch {
-      // The second attempt reports a part that neither form can represent.
-    }
     const tagged = tag(value, { writeError: storeError });
     writeJson(tagged, "value");
-    return PLAIN.encode({ $js: tagged });
+    return { ...(PLAIN.encode({ $js: tagged }) as Payload), contentType: TAGGED_TYPE };
   },
   decode(from) {
-    const json: unknown = PLAIN.decode(from);
+    const json: unknown = PLAIN.decode(from && asJson(from));
     return isWrapped(json) ? untag(json.$js, restore) : json;
   },
 };
+
+/** The codec of a value without a declared type. Plain JSON is stored as it is, and so loses its undefined properties. */
+export const ANY_VALUE: Codec<any> = {
+  ...TAGGED_VALUE,
+  encode(value) {
+    let plain: Payload | undefined;
+    try {
+      plain = isWrapped(value) ? TAGGED_VALUE.encode(value) : PLAIN.encode(value);
+      return hasArrayProperties(value) ? TAGGED_VALUE.encode(value) : plain;
+    } catch {
+      // An array whose properties are not data, such as the rows of a database driver, is stored without them.
+      return plain ?? TAGGED_VALUE.encode(value);
+    }
+  },
+};
+
+/** Labels a tagged value as JSON, which is the only content type of an HTTP host. */
+export function asJson(value: Payload): Payload {
+  return value.contentType === TAGGED_TYPE ? { ...value, contentType: JSON_TYPE } : value;
+}
 
 /** Adapts the codec of a declared result. It keeps a missing message, and reads results from before the declaration. */
 export function declaredResult(codec: Codec<any>): Codec<any> {
   const { schema } = codec;
   return {
     ...codec,
-    encode: (value) => (schema !== undefined && (value === undefined || value === null) ? PLAIN.encode({ $js: tag(value) }) : codec.encode(value)),
+    encode: (value) => (schema !== undefined && (value === undefined || value === null) ? TAGGED_VALUE.encode(value) : codec.encode(value)),
     decode(from) {
-      if (from !== undefined && mediaType(from.contentType) === JSON_TYPE && isWrapped(PLAIN.decode(from))) {
+      if (from !== undefined && mediaType(asJson(from).contentType) === JSON_TYPE && isWrapped(PLAIN.decode(asJson(from)))) {
         return ANY_VALUE.decode(from);
       }
       const value = codec.decode(from);

@@ -6,12 +6,12 @@ import { LoneSchema } from "../../unpackaged_pb.js";
 import type { Nothing, Part } from "../common/shared_pb.js";
 import { NothingSchema, PartSchema } from "../common/shared_pb.js";
 import type { AddReply, AddRequest, Everything_Nested, Name, Object$, Tick } from "./matrix_pb.js";
-import { AddReplySchema, AddRequestSchema, Everything_NestedSchema, NameSchema$, Notes, ObjectSchema, Shop, TickSchema, Ticker } from "./matrix_pb.js";
+import { AddReplySchema, AddRequestSchema, Countdown, Everything_NestedSchema, NameSchema$, Notes, ObjectSchema, Shop, TickSchema, Ticker } from "./matrix_pb.js";
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import type { Duration, Empty, StringValue } from "@bufbuild/protobuf/wkt";
 import { DurationSchema, EmptySchema, StringValueSchema } from "@bufbuild/protobuf/wkt";
-import type { Awaitable, CallOptions, Ctx, Invoker, Next, ReadCtx } from "@callboard/sdk/codegenv1";
-import { Actor, ActorRef, protobufAction, protobufStreamingAction } from "@callboard/sdk/codegenv1";
+import type { Awaitable, CallOptions, Ctx, HostedWorkflow, Invoker, Next, ReadCtx, Workflow, WorkflowDef } from "@callboard/sdk/codegenv1";
+import { Actor, ActorRef, declareWorkflow, protobufAction, protobufStreamingAction } from "@callboard/sdk/codegenv1";
 
 /** The definition of actor type "acme.Shop", shared by the server, hosts and callers. */
 export const ShopDef = {
@@ -288,4 +288,35 @@ export class TickerClient {
     const { system } = this.#invoker;
     return new TickerRef(this.#invoker, { system, type: "Ticker", key });
   }
+}
+
+const CountdownSpec = {
+  name: "Countdown",
+  service: Countdown,
+  input: TickSchema,
+  result: EmptySchema,
+  status: TickSchema,
+  signals: {
+  },
+  comments: {
+    "acme.v1.Countdown": "A workflow with a custom status.",
+    "acme.v1.Tick.key": "Whose it is.",
+  },
+};
+
+/** The value that callers send with each signal. */
+export interface CountdownSignals {
+}
+
+/** A workflow with a custom status. */
+export const CountdownDef: WorkflowDef<MessageInitShape<typeof TickSchema>, Empty, CountdownSignals, Tick> = declareWorkflow(CountdownSpec);
+
+/** The handle that the workflow's function receives. */
+export type CountdownWorkflow = Workflow<typeof CountdownSpec.signals, MessageInitShape<typeof TickSchema>, MessageInitShape<typeof TickSchema>>;
+
+/** Returns the workflow with its function, to pass to `serve`. */
+export function defineCountdown(
+  run: (wf: CountdownWorkflow, input: Tick) => Promise<MessageInitShape<typeof EmptySchema> | void>,
+): HostedWorkflow<MessageInitShape<typeof TickSchema>, Empty, CountdownSignals, Tick> {
+  return { ...CountdownDef, run };
 }
