@@ -6,6 +6,7 @@ pub(crate) mod build_hash;
 mod definition;
 mod error_data;
 mod execution;
+mod launcher;
 mod notices;
 mod operations;
 mod outbox;

@@ -211,7 +211,9 @@ fn report<T>(codec: Codec<T>, result: ActionResult<T>) -> StepReport {
 
 /// Returns the report of an attempt whose future was dropped.
 pub(super) fn aborted() -> StepReport {
-    crashed("the attempt was aborted")
+    crashed(
+        "the attempt was aborted because its future was dropped, for example after an error in a parallel branch",
+    )
 }
 
 /// Returns the report of an attempt that nothing can poll any more.

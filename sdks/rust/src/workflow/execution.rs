@@ -24,7 +24,7 @@ use tonic::Extensions;
 use super::{
     Workflow,
     attempt::{Supervisor, check_outside_step},
-    operations::{Operation, Operations},
+    operations::{Operation, Operations, Order},
     outbox::Sent,
     scheduler::Scheduler,
     wakes::{Cause, Wakes},
@@ -102,10 +102,11 @@ impl Execution {
                         scheduler.advance().await;
                     }
                     match event {
-                        ExecutionEvent::Response(response) => {
-                            let order = self.operations.deliver(*response);
-                            compensations.extend(order.map(|(undo, sent)| self.compensate(undo, sent)));
-                        }
+                        ExecutionEvent::Response(response) => match self.operations.deliver(*response) {
+                            Some(Order::Undo(undo, sent)) => compensations.push(self.compensate(undo, *sent)),
+                            Some(Order::Spawn(spawn, attempt)) => spawn(self, attempt),
+                            None => {}
+                        },
                         ExecutionEvent::QuickCheck(number) => scheduler.answer_quick(number),
                         ExecutionEvent::IdleCheck(number) => idle_checks.push(delay_idle_check(number)),
                     }
@@ -119,7 +120,7 @@ impl Execution {
         }
     }
 
-    /// It needs no waker, because only the function and the compensations begin attempts, and both are polled before it.
+    /// It needs no waker, because only the loop of `run` begins attempts, and it polls this future afterwards.
     fn take_begun(&self) -> impl Future<Output = Vec<Supervisor>> {
         poll_fn(|_| {
             let begun = mem::take(&mut *self.begun.lock());

@@ -1,10 +1,14 @@
 //! The reports about code that a replay may not repeat.
 
+use std::panic::Location;
+
 use callboard_proto::host::v1::WorkflowNotice;
 
 const FOREIGN_WAIT: &str = "FOREIGN_WAIT";
 const NATIVE_CONCURRENCY: &str = "NATIVE_CONCURRENCY";
 const STEP_DROPPED: &str = "STEP_DROPPED";
+const STEP_NOT_POLLED: &str = "STEP_NOT_POLLED";
+const UNREAD_EXCEPTION: &str = "UNREAD_EXCEPTION";
 
 pub(super) fn describe_foreign(function: &str) -> String {
     format!(
@@ -56,6 +60,22 @@ pub(super) fn dropped_step(name: &str) -> WorkflowNotice {
          request that is already sent, which can therefore end after the undo; use `uninterruptible_step` for such work"
     );
     warning(STEP_DROPPED, message)
+}
+
+pub(super) fn unpolled_step(name: &str) -> WorkflowNotice {
+    let message = format!(
+        "the function keeps the step {name:?} but does not poll it, so its body is paused, and a timeout or a node's restart \
+         fails its attempt; poll it together with the other work, drop it, or use `uninterruptible_step`"
+    );
+    warning(STEP_NOT_POLLED, message)
+}
+
+/// Omits the error's message, because callers can read warnings.
+pub(super) fn unread_error(race: &str, branch: &str, place: &Location<'_>) -> WorkflowNotice {
+    let message = format!(
+        "the branch {branch:?} lost the race {race:?}, and returned an unexpected error at {place}; the host's log has the error"
+    );
+    warning(UNREAD_EXCEPTION, message)
 }
 
 fn warning(reason: &str, message: String) -> WorkflowNotice {

@@ -9,13 +9,14 @@ use std::{
 };
 
 use callboard_proto::host::v1::{
-    UndoOperation, WorkflowEmpty, WorkflowNotice, WorkflowRequest, WorkflowResponse,
+    StepAttempt, UndoOperation, WorkflowEmpty, WorkflowNotice, WorkflowRequest, WorkflowResponse,
     workflow_request::Request, workflow_response::Response,
 };
 use parking_lot::Mutex;
 
 use super::{
     attempt::{aborted, unpolled},
+    launcher::Spawner,
     notices,
     outbox::{Outbox, Sent},
     wakes::{Cause, Wakes},
@@ -61,8 +62,9 @@ struct Slot {
     /// False for the requests of compensations and watches, which the SDK awaits.
     is_in_function: bool,
     is_paused: bool,
-    /// The step's latest attempt, if its body runs only while the function polls it.
+    /// The step's unfinished attempt, if its body runs only while the function polls it.
     attempt: Option<RunningAttempt>,
+    spawner: Option<Spawner>,
 }
 
 impl Slot {
@@ -80,6 +82,15 @@ pub(super) enum Selection {
     Awaited,
     /// Those inside a combinator that has wakers of its own, such as `FuturesUnordered`.
     Nested,
+    /// The steps that are not `Awaited`, although their bodies need polls.
+    Bodies,
+}
+
+/// Work that a response asks for, and that must not depend on the function's polls.
+pub(super) enum Order {
+    /// A compensation, and the request to repeat after it.
+    Undo(UndoOperation, Box<Sent>),
+    Spawn(Spawner, StepAttempt),
 }
 
 /// A pending operation. Dropping it tells the node that the function no longer waits.
@@ -138,15 +149,21 @@ impl Operations {
         if is_dropped { Ok(()) } else { self.send(sent) }
     }
 
-    /// Hands a response to its operation. Returns an order to compensate instead, with the request to repeat afterwards.
-    pub(super) fn deliver(&self, response: WorkflowResponse) -> Option<(UndoOperation, Sent)> {
+    /// Hands a response to its operation, unless it is an order for the execution.
+    pub(super) fn deliver(&self, response: WorkflowResponse) -> Option<Order> {
         let mut state = self.state.lock();
         let sent = state.outbox.take(response.index)?;
         if let Some(attempt) = &sent.attempt {
             attempt.forget();
         }
         if let Some(Response::Undo(undo)) = response.response {
-            return Some((undo, sent));
+            return Some(Order::Undo(undo, Box::new(sent)));
+        }
+        if let Some(Response::Attempt(attempt)) = &response.response
+            && let Some(spawner) =
+                sent.operation.and_then(|id| state.slots.get(&id)?.spawner.clone())
+        {
+            return Some(Order::Spawn(spawner, attempt.clone()));
         }
         state.newest = sent.operation;
         state.response_count += 1;
@@ -187,12 +204,13 @@ impl Operations {
                     Selection::Signals => matches!(slot.request.request, Some(Request::Signal(_))),
                     Selection::Awaited => awaited.contains(id),
                     Selection::Nested => slot.branch != self.wakes.address(),
+                    Selection::Bodies => slot.attempt.is_some() && !awaited.contains(id),
                 }
         });
         let (ids, wakers): (_, Vec<_>) =
             selected.filter_map(|(id, slot)| Some((*id, slot.waker.take()?))).unzip();
         drop(state);
-        self.wakes.attribute(Cause::Own, || wakers.into_iter().for_each(Waker::wake));
+        self.wakes.wake_all(wakers);
         ids
     }
 
@@ -213,18 +231,55 @@ impl Operations {
         }
     }
 
-    pub(super) fn set_attempt(&self, id: u32, attempt: RunningAttempt) {
+    pub(super) fn set_attempt(&self, id: u32, attempt: Option<RunningAttempt>) {
         if let Some(slot) = self.state.lock().slots.get_mut(&id) {
-            slot.attempt = Some(attempt);
+            slot.attempt = attempt;
+        }
+    }
+
+    pub(super) fn set_spawner(&self, id: u32, spawner: Spawner) {
+        if let Some(slot) = self.state.lock().slots.get_mut(&id) {
+            slot.spawner = Some(spawner);
+        }
+    }
+
+    /// True if the function has begun an operation, or has stopped waiting for one, since [`hold`](Self::hold).
+    pub(super) fn has_changed_waits(&self) -> bool {
+        let state = self.state.lock();
+        state.next_id > state.round_start || state.overtaken.is_some()
+    }
+
+    /// Warns of a step that was woken and not polled since, although it has an attempt to start or to finish.
+    pub(super) fn warn_of_unpolled_step(&self) {
+        let State { slots, outbox, .. } = &mut *self.state.lock();
+        let mut unread = slots.values().filter(|it| it.is_in_function && it.waker.is_none());
+        if let Some(slot) =
+            unread.find(|it| it.attempt.is_some() || it.response.as_ref().is_some_and(is_attempt))
+        {
+            outbox.notice(notices::unpolled_step(&slot.request.name));
         }
     }
 
     /// Ends the attempts of steps that the function no longer polls. The node would wait for them until their timeout.
-    pub(super) fn abort_attempts(&self, unread: &[u32]) {
+    pub(super) fn abort_unread_attempts(&self) {
         let state = self.state.lock();
-        for attempt in unread.iter().filter_map(|id| state.slots.get(id)?.attempt.as_ref()) {
+        let unread = state.slots.values().filter(|it| it.is_in_function && it.waker.is_none());
+        for attempt in unread.filter_map(|it| it.attempt.as_ref()) {
             attempt.end(unpolled());
             attempt.stop();
+        }
+    }
+
+    /// The node blocks a run only when its attempts have ended, including those that the function has not read.
+    pub(super) fn abort_unstarted_if_blocked(&self) {
+        let State { slots, outbox, .. } = &mut *self.state.lock();
+        if !outbox.has_blocked {
+            return;
+        }
+        for slot in slots.values_mut().filter(|it| it.is_in_function) {
+            if slot.response.take_if(|it| is_attempt(it)).is_some() {
+                outbox.notify(&slot.request.name, Request::Report(unpolled()));
+            }
         }
     }
 
@@ -266,14 +321,18 @@ impl Operations {
 impl Operation<'_> {
     /// Polls for the next response, which is an attempt or the outcome.
     pub(super) fn poll(&self, cx: &Context<'_>) -> Poll<Result<WorkflowResponse>> {
+        self.operations.wakes.on_operation_poll();
         let state = &mut *self.operations.state.lock();
         let Some(slot) = state.slots.get_mut(&self.id) else { return Poll::Pending };
         let Some(response) = slot.response.take() else {
-            if let Some(trace) = &mut state.trace {
-                trace.push(self.id);
-            }
             slot.waker = Some(cx.waker().clone());
             slot.branch = cx.waker().data().addr();
+            // A poll reaches a step inside `FuturesUnordered` only if its body has just woken it.
+            if let Some(trace) = &mut state.trace
+                && (slot.attempt.is_none() || slot.branch == self.operations.wakes.address())
+            {
+                trace.push(self.id);
+            }
             if mem::take(&mut slot.is_paused) {
                 state.outbox.pause(&slot.request.name, false);
             }

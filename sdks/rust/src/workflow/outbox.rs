@@ -17,6 +17,8 @@ pub(super) struct Outbox {
     pub(super) held: Option<Vec<WorkflowRequest>>,
     /// The reasons of the warnings that were sent.
     warnings: HashSet<String>,
+    /// True once a notice has asked the node to block the run.
+    pub(super) has_blocked: bool,
 }
 
 /// A request, and the receivers of its response.
@@ -44,6 +46,7 @@ impl Outbox {
             unanswered: HashMap::new(),
             held: None,
             warnings: HashSet::new(),
+            has_blocked: false,
         }
     }
 
@@ -71,6 +74,7 @@ impl Outbox {
         if self.turn.supports_updates()
             && (notice.blocks || self.warnings.insert(notice.reason.clone()))
         {
+            self.has_blocked |= notice.blocks;
             self.notify("", Request::Notice(notice));
         }
     }

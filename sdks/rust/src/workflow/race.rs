@@ -1,12 +1,16 @@
 //! A race between branches, whose winner the node stores.
 
-use std::{collections::HashMap, future::poll_fn, task::Poll};
+use std::{
+    collections::BTreeMap,
+    future::poll_fn,
+    task::{Context, Poll},
+};
 
 use callboard_proto::host::v1::{workflow_request::Request, workflow_response::Response};
 use futures::FutureExt;
 
-use super::Workflow;
-use crate::{ActionResult, raw::BoxFuture};
+use super::{Workflow, WorkflowResponse, execution::fails_run, notices};
+use crate::{ActionError, ActionResult, Result, action::Exit, raw::BoxFuture};
 
 /// A race. Awaiting it returns the name and the value of the first branch that ends, and drops the other branches.
 #[must_use = "a race does nothing until it is awaited"]
@@ -37,30 +41,35 @@ impl<'a, T: Send + 'a> Race<'a, T> {
 
     async fn run(self) -> ActionResult<(String, T)> {
         let Self { wf, name, mut branches } = self;
-        let mut reports = Vec::new();
-        let mut outcomes = HashMap::new();
+        let mut reports: Vec<BoxFuture<'_, Result<WorkflowResponse>>> = Vec::new();
+        let mut outcomes = BTreeMap::new();
         let mut winner = None;
-        loop {
-            tokio::select! {
-                biased;
-                Some(response) = next(&mut reports) => {
-                    let response: crate::Result<super::WorkflowResponse> = response;
+        // Both `tokio::select!` and `FuturesUnordered` would hide the branches' foreign waits from the scheduler.
+        poll_fn(|cx| {
+            loop {
+                if let Some(response) = take_ready(&mut reports, cx) {
                     if let Some(Response::Winner(branch)) = response?.response {
                         winner = Some(branch);
                     }
-                }
-                Some((branch, outcome)) = next(&mut branches) => {
+                } else if let Some((branch, outcome)) = take_ready(&mut branches, cx) {
                     reports.push(wf.request(&name, Request::RaceBranch(branch.clone())).boxed());
                     outcomes.insert(branch, outcome);
+                } else if reports.is_empty() && branches.is_empty() {
+                    return Poll::Ready(Err(
+                        format!("the race {name:?} lacks its winning branch").into()
+                    ));
+                } else {
+                    return Poll::Pending;
                 }
-                else => return Err(format!("the race {name:?} lacks its winning branch").into()),
+                if let Some((branch, outcome)) =
+                    winner.as_ref().and_then(|it| outcomes.remove_entry(it))
+                {
+                    warn_of_bugs(&wf, &name, &outcomes);
+                    return Poll::Ready(outcome.map(|value| (branch, value)));
+                }
             }
-            if let Some((branch, outcome)) =
-                winner.as_ref().and_then(|it| outcomes.remove_entry(it))
-            {
-                return Ok((branch, outcome?));
-            }
-        }
+        })
+        .await
     }
 }
 
@@ -73,15 +82,25 @@ impl<'a, T: Send + 'a> IntoFuture for Race<'a, T> {
     }
 }
 
-/// Removes the first future that is ready. `FuturesUnordered` would hide foreign waits behind wakers of its own.
-fn next<T>(futures: &mut Vec<BoxFuture<'_, T>>) -> impl Future<Output = Option<T>> {
-    poll_fn(|cx| {
-        for at in 0..futures.len() {
-            if let Poll::Ready(output) = futures[at].as_mut().poll(cx) {
-                drop(futures.remove(at));
-                return Poll::Ready(Some(output));
-            }
+/// Reports the losers whose errors would have blocked the run, because the function never sees them.
+fn warn_of_bugs<T>(wf: &Workflow<'_>, race: &str, losers: &BTreeMap<String, ActionResult<T>>) {
+    for (branch, outcome) in losers {
+        if let Err(error @ ActionError(Exit::Failed(_, place))) = outcome
+            && !error.find().is_some_and(fails_run)
+        {
+            tracing::warn!(run = wf.id(), race, branch, ?error, "a losing branch failed");
+            wf.execution.operations.warn(notices::unread_error(race, branch, place));
         }
-        if futures.is_empty() { Poll::Ready(None) } else { Poll::Pending }
-    })
+    }
+}
+
+/// Removes the first future that is ready, and returns its output.
+fn take_ready<T>(futures: &mut Vec<BoxFuture<'_, T>>, cx: &mut Context<'_>) -> Option<T> {
+    for at in 0..futures.len() {
+        if let Poll::Ready(output) = futures[at].as_mut().poll(cx) {
+            drop(futures.remove(at));
+            return Some(output);
+        }
+    }
+    None
 }

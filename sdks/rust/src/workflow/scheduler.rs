@@ -2,7 +2,7 @@
 
 use std::{
     iter::repeat_with,
-    sync::Arc,
+    sync::{Arc, atomic::Ordering::SeqCst},
     task::{Context, Poll, Waker},
 };
 
@@ -11,7 +11,7 @@ use callboard_proto::host::v1::{
 };
 use futures::{FutureExt, StreamExt, stream::FuturesUnordered};
 use tokio::task::{
-    coop::{consume_budget, has_budget_remaining, unconstrained},
+    coop::{has_budget_remaining, unconstrained},
     yield_now,
 };
 
@@ -19,7 +19,7 @@ use super::{
     execution::Execution,
     notices,
     operations::Selection,
-    wakes::{Cause, CountedWaker},
+    wakes::{Cause, CountedWaker, spend_budget},
 };
 use crate::raw::{BoxFuture, TurnOutput};
 
@@ -49,9 +49,11 @@ impl<'a> Scheduler<'a> {
             operations.hold();
             self.settle();
             self.observe();
+            self.find_unpolled_step();
             operations.flush(None);
         }
         self.checked(Self::settle);
+        operations.abort_unstarted_if_blocked();
         if !wakes.take(Cause::Step) {
             return;
         }
@@ -73,7 +75,7 @@ impl<'a> Scheduler<'a> {
         let operations = &self.execution.operations;
         self.checked(|it| {
             operations.wake(Selection::Signals);
-            it.settle();
+            it.poll_again();
             operations.pause_unread();
         });
         operations.notify("", Request::Idle(number));
@@ -93,10 +95,17 @@ impl<'a> Scheduler<'a> {
     /// After the turn, no outcome can make the function return to a step that it has stopped polling.
     pub(super) fn abort_unpolled_steps(&mut self) {
         let operations = &self.execution.operations;
-        let mut woken = operations.wake(Selection::All);
-        self.settle();
-        woken.retain(|id| operations.is_unread(*id));
-        operations.abort_attempts(&woken);
+        operations.wake(Selection::All);
+        self.poll_again();
+        operations.abort_unread_attempts();
+    }
+
+    fn find_unpolled_step(&mut self) {
+        let operations = &self.execution.operations;
+        if operations.has_changed_waits() && !operations.wake(Selection::Bodies).is_empty() {
+            self.poll_again();
+        }
+        operations.warn_of_unpolled_step();
     }
 
     /// Runs `polls`, and reports a foreign wake-up before the requests that it has caused.
@@ -138,6 +147,7 @@ impl<'a> Scheduler<'a> {
         }
     }
 
+    /// Polls even without a wake-up. A `FuturesUnordered` that a body has just woken passes on no second one.
     fn poll_again(&mut self) {
         self.execution.wakes.add(Cause::Own);
         self.settle();
@@ -167,11 +177,12 @@ impl<'a> Scheduler<'a> {
     async fn find_foreign_wait(&mut self) -> Option<ForeignWait> {
         let Execution { operations, function_name, .. } = self.execution;
         // Most functions stop here. A needless wake-up would reorder a `FuturesUnordered` that is not being polled.
-        if !self.checked(|it| it.probe(Selection::Awaited)).has_other_wait {
+        let combinators = self.checked(|it| it.probe(Selection::Awaited)).other_waits;
+        if combinators == 0 {
             return None;
         }
         let probe = self.checked(|it| it.probe(Selection::All));
-        let is_waiting = if probe.has_other_wait { Some(true) } else { self.polls_tokio().await };
+        let is_waiting = if probe.other_waits > 0 { Some(true) } else { self.polls_tokio().await };
         if is_waiting == Some(true) {
             // A lock or a channel between branches cannot be told apart from a timer.
             let uncertain = probe.has_operations;
@@ -180,7 +191,7 @@ impl<'a> Scheduler<'a> {
                 uncertain,
             });
         }
-        if is_waiting.is_none() || !probe.has_yielded {
+        if is_waiting.is_none() || probe.yields < combinators {
             operations.warn(notices::hidden_wait(function_name));
         }
         None
@@ -188,18 +199,19 @@ impl<'a> Scheduler<'a> {
 
     /// Polls with a new waker. Waking operations consumes their clones, so a remaining clone is held by another wait.
     fn probe(&mut self, selection: Selection) -> Probe {
-        let Execution { operations, wakes, .. } = self.execution;
-        let counted = Arc::new(CountedWaker(self.waker.clone()));
+        let target = self.waker.clone();
+        let counted = Arc::new(CountedWaker { target, wake_count: 0.into() });
         self.waker = Arc::clone(&counted).into();
         self.poll_again();
-        self.waker = counted.0.clone();
-        let has_operations = !operations.wake(selection).is_empty();
-        let has_other_wait = Arc::strong_count(&counted) > 1;
-        wakes.take(Cause::Own);
+        let has_operations = !self.execution.operations.wake(selection).is_empty();
+        // `counted` and `self.waker` are no waits.
+        let other_waits = Arc::strong_count(&counted) - 2;
+        counted.wake_count.store(0, SeqCst);
         unconstrained(async { self.poll() }).now_or_never();
-        let has_yielded = wakes.has(Cause::Own);
-        self.settle();
-        Probe { has_operations, has_other_wait, has_yielded }
+        let yields = counted.wake_count.load(SeqCst);
+        self.waker = counted.target.clone();
+        self.poll_again();
+        Probe { has_operations, other_waits, yields }
     }
 
     /// Finds a timer next to an operation inside `FuturesUnordered`, which has wakers of its own. Any future of Tokio
@@ -207,32 +219,39 @@ impl<'a> Scheduler<'a> {
     ///
     /// Returns `None` if a `select!` hides the answer. It asks for that too, but does not poll its operations.
     async fn polls_tokio(&mut self) -> Option<bool> {
-        for _ in (0..POLLS_MAX).take_while(|_| has_budget_remaining()) {
-            consume_budget().await;
-        }
         let Execution { operations, wakes, .. } = self.execution;
-        let direct = operations.wake(Selection::Awaited);
-        let nested = operations.wake(Selection::Nested);
-        self.checked(Self::poll);
-        let [skips_direct, skips_nested] =
-            [direct, nested].map(|ids| ids.into_iter().any(|id| operations.is_unread(id)));
-        deferred_wakes().await;
-        let was_woken = wakes.take(Cause::Foreign);
-        self.checked(Self::poll_again);
-        // A `select!` outside the combinator is no sign of a timer inside it.
-        if !was_woken || skips_direct {
-            return Some(false);
+        // The second round keeps the budget until the first operation, in order to get past an outer `select!`.
+        for keeps_budget in [false, true] {
+            if !keeps_budget {
+                spend_budget();
+            }
+            let direct = operations.wake(Selection::Awaited);
+            let nested = operations.wake(Selection::Nested);
+            wakes.operations_spend_budget.store(true, SeqCst);
+            self.checked(Self::poll);
+            wakes.operations_spend_budget.store(false, SeqCst);
+            let [skips_direct, skips_nested] =
+                [direct, nested].map(|ids| ids.into_iter().any(|id| operations.is_unread(id)));
+            deferred_wakes().await;
+            let was_woken = wakes.take(Cause::Foreign);
+            self.checked(Self::poll_again);
+            if !was_woken {
+                break;
+            }
+            if !skips_direct {
+                return (!skips_nested).then_some(true);
+            }
         }
-        (!skips_nested).then_some(true)
+        Some(false)
     }
 }
 
 /// The function's reaction when some of its operations are woken without a response.
 struct Probe {
     has_operations: bool,
-    has_other_wait: bool,
-    /// `FuturesUnordered` yields once it has polled all its futures. Otherwise one of them has no operation.
-    has_yielded: bool,
+    other_waits: usize,
+    /// Each `FuturesUnordered` yields once it has polled all its futures. Otherwise one of them has no operation.
+    yields: usize,
 }
 
 /// Waits until Tokio has made the wake-ups that it had deferred. A plain `yield_now` ends at any wake-up of the task, so

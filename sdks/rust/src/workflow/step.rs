@@ -1,16 +1,9 @@
 //! Steps: their settings, and the attempts that the node asks for.
 
-use std::{
-    future::poll_fn,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering::SeqCst},
-    },
-    time::Duration,
-};
+use std::{future::poll_fn, sync::Arc, time::Duration};
 
 use callboard_proto::host::v1::{
-    StepAttempt, StepOperation, workflow_request::Request, workflow_response::Response,
+    StepOperation, workflow_request::Request, workflow_response::Response,
 };
 use futures::FutureExt;
 use parking_lot::Mutex;
@@ -19,19 +12,16 @@ use serde::{Serialize, de::DeserializeOwned};
 use super::{
     Attempt, FlowLimit, StepContext, Workflow,
     arguments::digest,
-    attempt::{RunningStep, Supervisor},
     execution::{Compensation, decode},
+    launcher::{Create, Launcher},
 };
 use crate::{
     ActionResult, Codec, Error, Payload, Result, RetryPolicy,
     codec::{Encoder, codec_error},
-    raw::{BoxFuture, spawn_on_drop},
-    streams::{StreamType, StreamWriter, Writers},
+    raw::BoxFuture,
+    streams::{StreamType, StreamWriter},
     time,
 };
-
-/// Creates the user's future for an attempt.
-type Create<'a, T> = Arc<Mutex<dyn FnMut(Attempt) -> BoxFuture<'a, ActionResult<T>> + Send + 'a>>;
 
 enum Body<'a, T> {
     /// An abort drops its future.
@@ -84,6 +74,8 @@ impl<'a> Workflow<'a> {
     ///
     /// Use it for work that dropping a future does not stop, such as `spawn_blocking` or a request that is already sent.
     /// The step's undo then waits for that work, and receives its result.
+    ///
+    /// Each attempt has a task of its own, so the step continues while the function does not poll it.
     pub fn uninterruptible_step<T, F: Future<Output = ActionResult<T>> + Send + 'static>(
         &self,
         name: &str,
@@ -164,7 +156,26 @@ impl<'a, T: Send + 'static> Step<'a, T> {
         self.wf.execution.turn.ensure_nonce(&mut self.settings);
         let has_undo = self.undo.is_some();
         let request = self.wf.describe(&self.name, Request::Step(self.settings.clone()));
-        let operation = self.wf.execution.begin(request, self.undo.take())?;
+        let name = request.name.clone();
+        let execution = self.wf.execution;
+        let operation = execution.begin(request, self.undo.take())?;
+        let launcher = Launcher {
+            name,
+            operation: operation.id,
+            codec: self.codec,
+            retry: self.settings.retry.take(),
+            step_key: self.step_key.take(),
+            has_undo,
+        };
+        let create = match &self.body {
+            Body::Interruptible(create) => create,
+            Body::Uninterruptible(create) => {
+                execution
+                    .operations
+                    .set_spawner(operation.id, launcher.into_spawner(Arc::clone(create)));
+                return decode(self.codec.decoder, operation.outcome().await?);
+            }
+        };
         let mut body: Option<BoxFuture<'a, ()>> = None;
         loop {
             let next = poll_fn(|cx| {
@@ -174,81 +185,12 @@ impl<'a, T: Send + 'static> Step<'a, T> {
             let response = next.await?;
             match response.response {
                 Some(Response::Attempt(order)) => {
-                    body = Some(self.begin_attempt(operation.id, order, has_undo));
+                    body = Some(launcher.inline(execution, create, order));
                 }
                 _ => return decode(self.codec.decoder, response),
             }
         }
     }
-
-    /// Registers an attempt, and returns the future of its body.
-    fn begin_attempt(
-        &self,
-        operation: u32,
-        order: StepAttempt,
-        has_undo: bool,
-    ) -> BoxFuture<'a, ()> {
-        let StepAttempt { number, idempotency_key, checkpoint } = order;
-        let execution = self.wf.execution;
-        let name = format!("{}{}", self.wf.prefix, self.name);
-        let running = execution.turn.begin_attempt(&name, number, self.settings.retry.clone());
-        let may_outlast_undo = Arc::<AtomicBool>::default();
-        execution.begun.lock().push(Supervisor {
-            name: name.clone(),
-            operation,
-            may_outlast_undo: Arc::clone(&may_outlast_undo),
-            attempt: running.clone(),
-        });
-        let context = StepContext(Arc::new(RunningStep {
-            turn: execution.turn.clone(),
-            name,
-            number,
-            attempt: running.clone(),
-            checkpoint,
-            step_key: self.step_key.clone(),
-            writers: Writers::of_step(running.clone()),
-        }));
-        let attempt = Attempt { number, idempotency_key };
-        let wakes = Arc::clone(&execution.wakes);
-        match &self.body {
-            Body::Interruptible(create) => {
-                execution.operations.set_attempt(operation, running.clone());
-                let body = call(create, attempt);
-                let work = async move {
-                    may_outlast_undo.store(has_undo, SeqCst);
-                    let result = body.await;
-                    may_outlast_undo.store(false, SeqCst);
-                    result
-                };
-                let until_stopped = async move {
-                    tokio::select! {
-                        biased;
-                        () = running.stopped() => Err("the attempt was aborted".into()),
-                        result = work => result,
-                    }
-                };
-                wakes.body(context.run(self.codec, until_stopped.boxed())).boxed()
-            }
-            Body::Uninterruptible(create) => {
-                // The first poll inherits the turn's span. The body then moves to a task of its own.
-                let work = spawn_on_drop(context.run(self.codec, call(create, attempt)));
-                wakes
-                    .body(async move {
-                        work.now_or_never();
-                    })
-                    .boxed()
-            }
-        }
-    }
-}
-
-/// Calls `create` at the first poll, so that its synchronous part also runs inside the step.
-fn call<'a, T: 'a>(create: &Create<'a, T>, attempt: Attempt) -> BoxFuture<'a, ActionResult<T>> {
-    let create = Arc::clone(create);
-    Box::pin(async move {
-        let work = create.lock()(attempt);
-        work.await
-    })
 }
 
 impl<'a, T: Send + 'static> IntoFuture for Step<'a, T> {

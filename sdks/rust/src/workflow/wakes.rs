@@ -8,13 +8,17 @@ use std::{
     ptr,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU8, Ordering::SeqCst},
+        atomic::{AtomicBool, AtomicU8, AtomicUsize, Ordering::SeqCst},
     },
     task::{Context, Poll, Wake, Waker},
 };
 
-use futures::task::AtomicWaker;
-use parking_lot::Mutex;
+use futures::{FutureExt, task::AtomicWaker};
+use parking_lot::{Mutex, ReentrantMutex};
+use tokio::task::coop::{consume_budget, has_budget_remaining};
+
+/// More than Tokio's budget for one poll. An unconstrained task never uses its budget up.
+const BUDGET_MAX: usize = 1_000;
 
 /// The cause of a wake-up. Each is one bit.
 #[derive(Clone, Copy)]
@@ -45,8 +49,12 @@ impl Drop for Restore {
 pub(super) struct Wakes {
     causes: AtomicU8,
     task: AtomicWaker,
+    /// Held during a wake-up. `FuturesUnordered` ignores a second one while another thread is still making the first.
+    waking: ReentrantMutex<()>,
     /// Set while the bodies of steps must not be polled. It collects those that can continue.
     deferred: Mutex<Option<Vec<Waker>>>,
+    /// Set while the poll of an operation must use up Tokio's budget.
+    pub(super) operations_spend_budget: AtomicBool,
 }
 
 impl Wake for Wakes {
@@ -85,6 +93,12 @@ impl Wakes {
         work()
     }
 
+    /// Wakes branches, so that the next poll reaches each that the function still waits for.
+    pub(super) fn wake_all(&self, branches: Vec<Waker>) {
+        let _waking = self.waking.lock();
+        self.attribute(Cause::Own, || branches.into_iter().for_each(Waker::wake));
+    }
+
     /// Runs `work` without polling the body of any step.
     pub(super) fn without_bodies(&self, work: impl FnOnce()) {
         *self.deferred.lock() = Some(Vec::new());
@@ -113,9 +127,22 @@ impl Wakes {
         .await;
     }
 
+    pub(super) fn on_operation_poll(&self) {
+        if self.operations_spend_budget.load(SeqCst) {
+            spend_budget();
+        }
+    }
+
     /// Equals the data pointer of the function's own waker.
     pub(super) fn address(&self) -> usize {
         ptr::from_ref(self).addr()
+    }
+}
+
+/// Uses up Tokio's budget for the current poll of the task.
+pub(super) fn spend_budget() {
+    for _ in (0..BUDGET_MAX).take_while(|_| has_budget_remaining()) {
+        consume_budget().now_or_never();
     }
 }
 
@@ -128,15 +155,20 @@ struct BodyWaker {
 impl Wake for BodyWaker {
     fn wake(self: Arc<Self>) {
         self.is_woken.store(true, SeqCst);
+        let _waking = self.wakes.waking.lock();
         self.wakes.attribute(Cause::Step, || self.branch.wake());
     }
 }
 
 /// Forwards to another waker. The number of its clones shows how many futures wait.
-pub(super) struct CountedWaker(pub(super) Waker);
+pub(super) struct CountedWaker {
+    pub(super) target: Waker,
+    pub(super) wake_count: AtomicUsize,
+}
 
 impl Wake for CountedWaker {
     fn wake(self: Arc<Self>) {
-        self.0.wake_by_ref();
+        self.wake_count.fetch_add(1, SeqCst);
+        self.target.wake_by_ref();
     }
 }

@@ -1,6 +1,6 @@
 //! Tokio's own constructs in a workflow: each replays in the same way, or is reported.
 
-use std::{future::pending, pin::pin, time::Duration};
+use std::{future::pending, pin::pin, sync::Arc, time::Duration};
 
 use callboard::{
     ActionResult,
@@ -8,7 +8,7 @@ use callboard::{
 };
 use futures::{FutureExt, StreamExt, stream::FuturesUnordered};
 use tokio::{
-    sync::Semaphore,
+    sync::{Notify, Semaphore},
     time::{sleep, timeout},
 };
 
@@ -18,9 +18,15 @@ const DAY: Duration = Duration::from_hours(24);
 const FLOW: WorkflowRef<(), u32> = WorkflowRef::json("Flow");
 const ITEM: Signal<'_, u32> = Signal::json("item");
 
+async fn nap(wf: Workflow<'_>, days: u32) -> ActionResult<u32> {
+    wf.sleep("nap", days * DAY).await?;
+    Ok(days)
+}
+
 async fn assert_blocked(workflow: WorkflowType, operation: &str) {
     let node = start_replaying(workflow).await;
-    let error = node.client().workflow(FLOW, "r").run(&()).await.unwrap_err();
+    let run = node.client().workflow(FLOW, "r");
+    let error = timeout(Duration::from_mins(1), run.run(&())).await.unwrap().unwrap_err();
     assert_eq!(error.reason(), "RUN_BLOCKED");
     assert!(["tokio::time", operation].iter().all(|it| error.message().contains(it)), "{error}");
 }
@@ -52,21 +58,74 @@ async fn a_native_timeout_is_also_found_among_unordered_futures() {
         waits.push(timeout(Duration::from_secs(5), wf.signal(ITEM)));
         Ok(waits.next().await.unwrap().unwrap_or(Ok(0))?)
     }
-    assert_blocked(WorkflowType::new(FLOW, flow), "\"item\"").await;
+    async fn raced(wf: Workflow<'_>, (): ()) -> ActionResult<u32> {
+        let race = wf.race("r").branch("wait", |wf| flow(wf, ()));
+        Ok(race.branch("nap", |wf| nap(wf, 1)).await?.1)
+    }
+    async fn selected(wf: Workflow<'_>, (): ()) -> ActionResult<u32> {
+        tokio::select! { biased; it = nap(wf.clone(), 1) => it, it = flow(wf, ()) => it }
+    }
+    tokio::join!(
+        assert_blocked(WorkflowType::new(FLOW, flow), "\"item\""),
+        assert_blocked(WorkflowType::new(FLOW, raced), "\"r/wait/item\""),
+        assert_blocked(WorkflowType::new(FLOW, selected), "overtook"),
+    );
 }
 
 #[tokio::test]
-async fn a_native_timer_that_overtakes_a_kept_step_blocks_the_run() {
+async fn races_and_selects_of_unordered_operations_cause_no_warning() {
+    async fn unordered(work: impl Future<Output = ActionResult<u32>>) -> ActionResult<u32> {
+        FuturesUnordered::from_iter([work]).next().await.unwrap()
+    }
+    async fn race(wf: Workflow<'_>) -> ActionResult<u32> {
+        let race = wf.race("r").branch("slow", |wf| unordered(nap(wf, 2)));
+        Ok(race.branch("fast", |wf| unordered(nap(wf, 1))).await?.1)
+    }
     async fn flow(wf: Workflow<'_>, (): ()) -> ActionResult<u32> {
-        let mut live = wf.step("live", |_| pending()).into_future();
+        race(wf.scope("direct")).await?;
+        unordered(race(wf.scope("nested"))).await?;
+        tokio::select! { biased; it = nap(wf.clone(), 2) => it, it = unordered(race(wf)) => it }
+    }
+    let node = start(host(log()).workflow(WorkflowType::new(FLOW, flow))).await;
+    let run = node.client().workflow(FLOW, "r");
+    run.start(&()).await.unwrap();
+    node.advance(5 * DAY).await.unwrap();
+    assert_eq!(run.result().await.unwrap(), 1);
+    let warnings = run.details().await.unwrap().warnings;
+    assert!(warnings.is_empty(), "{warnings:?}");
+}
+
+#[tokio::test]
+async fn a_bug_in_the_loser_of_a_race_causes_a_warning_with_its_place() {
+    async fn flow(wf: Workflow<'_>, (): ()) -> ActionResult<u32> {
+        let race = wf.race("r").branch("cached", |_| async { Ok(7) });
+        Ok(race.branch("parsed", |_| async { Ok("x".parse()?) }).await?.1)
+    }
+    assert_warns(WorkflowType::new(FLOW, flow), file!()).await;
+}
+
+#[tokio::test]
+async fn a_foreign_event_that_overtakes_a_kept_step_blocks_the_run() {
+    async fn flow<const HAS_STARTED: bool>(wf: Workflow<'_>, (): ()) -> ActionResult<u32> {
+        let started = Arc::new(Notify::new());
+        let live = wf.step("live", |_| {
+            started.notify_one();
+            pending()
+        });
+        let mut live = live.timeout(DAY).into_future();
+        if !HAS_STARTED {
+            started.notify_one();
+        }
         let price = tokio::select! {
+            biased;
             price = &mut live => price?,
-            () = sleep(Duration::from_millis(300)) => 50,
+            _ = tokio::spawn(started.clone().notified_owned()) => 50,
         };
         wf.now("offer").await?;
         Ok(price)
     }
-    assert_blocked(WorkflowType::new(FLOW, flow), "\"live\"").await;
+    assert_blocked(WorkflowType::new(FLOW, flow::<true>), "\"live\"").await;
+    assert_blocked(WorkflowType::new(FLOW, flow::<false>), "\"live\"").await;
 }
 
 #[tokio::test]
@@ -120,6 +179,11 @@ async fn a_timer_that_unordered_futures_hide_causes_a_warning() {
         };
         Ok(FuturesUnordered::from_iter([branch]).next().await.unwrap())
     }
+    async fn sibling(wf: Workflow<'_>, (): ()) -> ActionResult<u32> {
+        let mut other = FuturesUnordered::from_iter([wf.sleep("other", DAY)]);
+        futures::join!(alone(wf.clone(), ()), other.next()).0
+    }
+    assert_warns(WorkflowType::new(FLOW, sibling), "FuturesUnordered").await;
     assert_warns(WorkflowType::new(FLOW, alone), "FuturesUnordered").await;
     assert_warns(WorkflowType::new(FLOW, selected), "FuturesUnordered").await;
 }
@@ -128,11 +192,16 @@ async fn a_timer_that_unordered_futures_hide_causes_a_warning() {
 async fn an_idle_check_does_not_reorder_unordered_futures_that_are_not_polled() {
     async fn flow(wf: Workflow<'_>, (): ()) -> ActionResult<u32> {
         const TICK: Duration = Duration::from_millis(150);
-        let naps = [("slow", 2), ("fast", 1)]
-            .map(|(name, ticks)| wf.sleep(name, ticks * TICK).map(move |_| ticks));
-        let mut naps = FuturesUnordered::from_iter(naps);
+        if wf.id() == "child" {
+            return Ok(wf.signal(ITEM).await?);
+        }
+        let slow = wf.child("slow", FLOW, "child", &()).into_future().map(|_| 2).boxed();
+        let mut naps =
+            FuturesUnordered::from_iter([slow, wf.sleep("fast", TICK).map(|_| 1).boxed()]);
         let _started = futures::poll!(naps.next());
-        wf.sleep("longer", 3 * TICK).await?;
+        wf.sleep("longer", 2 * TICK).await?;
+        wf.tell("end child", FLOW.signal("child", ITEM, &2)).await?;
+        wf.sleep("last", 2 * TICK).await?;
         Ok(naps.next().await.unwrap())
     }
     let node = start(host(log()).workflow(WorkflowType::new(FLOW, flow))).await;
@@ -193,6 +262,7 @@ async fn a_wait_that_is_kept_but_not_polled_takes_no_signal() {
     async fn flow(wf: Workflow<'_>, (): ()) -> ActionResult<u32> {
         let mut kept = pin!(wf.signal(ITEM));
         tokio::select! {
+            biased;
             item = &mut kept => return Ok(item?),
             sent = wf.step("send", |_| async { Ok(()) }) => sent?,
         }
@@ -237,4 +307,28 @@ async fn a_signal_starts_a_run_whose_custom_status_can_be_watched() {
     assert_eq!(run.custom_status().await.unwrap(), Some(1));
     assert!(!run.signal_with_start(ITEM, &2, &()).await.unwrap().created);
     assert_eq!(run.result().await.unwrap(), 2);
+}
+
+#[tokio::test]
+async fn a_foreign_event_next_to_an_unordered_step_only_causes_a_warning() {
+    async fn flow(wf: Workflow<'_>, (): ()) -> ActionResult<u32> {
+        let (started, finish) = (Arc::new(Notify::new()), Notify::new());
+        let step = wf.step("work", |_| {
+            started.notify_one();
+            finish.notified().map(Ok)
+        });
+        let delayed = async {
+            tokio::spawn(started.clone().notified_owned()).await.unwrap();
+            wf.now("later").await.unwrap();
+            finish.notify_one();
+        };
+        FuturesUnordered::from_iter([step.into_future().map(drop).boxed(), delayed.boxed()])
+            .count()
+            .await;
+        Ok(7)
+    }
+    let node = start(host(log()).workflow(WorkflowType::new(FLOW, flow))).await;
+    let run = node.client().workflow(FLOW, "r");
+    assert_eq!(timeout(Duration::from_mins(1), run.run(&())).await.unwrap().unwrap(), 7);
+    assert!(run.details().await.unwrap().warnings[0].message.contains("woke the function"));
 }

@@ -12,9 +12,12 @@ use std::{
 use callboard::{
     ActionResult, Call, Code, Codec, Connection, Error, Host, HostBuilder, Mode, RetryPolicy,
     streams::StreamType,
-    workflow::{StepContext, Workflow, WorkflowRef, WorkflowType},
+    workflow::{Signal, StepContext, Workflow, WorkflowRef, WorkflowType},
 };
-use futures::FutureExt;
+use futures::{
+    FutureExt, StreamExt, TryStreamExt,
+    stream::{self, FuturesUnordered},
+};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::{sync::Notify, time::timeout};
@@ -23,6 +26,7 @@ use crate::{PUSH, entries, host, link::Link, log, start, start_replaying};
 
 const DAY: Duration = Duration::from_hours(24);
 const FLOW: WorkflowRef<u32, u32> = WorkflowRef::json("Flow");
+const APPROVED: Signal<'_, ()> = Signal::json("approved");
 
 /// Lets a test hold a step.
 #[derive(Default)]
@@ -90,7 +94,9 @@ async fn a_draining_host_reconnects_to_finish_a_step_that_writes_a_stream() {
 async fn a_step_that_is_not_polled_is_retried_after_its_session_ends() {
     async fn flow(wf: Workflow<'_>, _: u32) -> ActionResult<u32> {
         let gate = wf.extension::<Arc<Gate>>()?;
+        let started = &Notify::new();
         let upload = wf.step("upload", |attempt| async move {
+            started.notify_one();
             if attempt.number == 1 {
                 std::future::pending::<()>().await;
             }
@@ -98,8 +104,9 @@ async fn a_step_that_is_not_polled_is_retried_after_its_session_ends() {
         });
         let mut upload = upload.timeout(DAY).into_future();
         tokio::select! {
+            biased;
             number = &mut upload => return Ok(number?),
-            slept = wf.sleep("other", Duration::from_millis(200)) => slept?,
+            result = wf.step("start", |_| started.notified().map(Ok)) => result?,
         }
         wf.step("record", |_| async {
             gate.pass().await;
@@ -145,7 +152,7 @@ async fn the_undo_of_a_dropped_uninterruptible_step_gets_its_result_and_key() {
             gate.reached.notified().await;
             Err(refusal().into())
         });
-        Ok(tokio::try_join!(hotel, flight)?.0)
+        Ok(tokio::try_join!(biased; hotel, flight)?.0)
     }
     let gate = Arc::<Gate>::default();
     let node = start_replaying(WorkflowType::new(FLOW, flow).extension(gate.clone())).await;
@@ -267,4 +274,80 @@ async fn a_single_attempt_that_has_not_started_runs_after_its_session_ends() {
 async fn a_started_attempt_that_is_not_polled_fails_with_the_remedy() {
     let error = interrupt_unpolled_step(true).await.unwrap_err();
     assert!(error.message().contains("uninterruptible_step"), "{error}");
+}
+
+#[tokio::test]
+async fn a_step_that_is_not_polled_causes_a_warning() {
+    async fn flow(wf: Workflow<'_>, has_started: u32) -> ActionResult<u32> {
+        let gate = Gate::default();
+        let slow = wf.step("slow", |_| gate.pass().map(Ok));
+        let mut batch = FuturesUnordered::from_iter([slow.into_future()]);
+        let _requested = futures::poll!(batch.next());
+        if has_started == 1 {
+            batch.push(wf.step("fast", |_| gate.reached.notified().map(Ok)).into_future());
+            batch.next().await;
+        }
+        wf.step("save", |_| async { Ok(()) }).await?;
+        gate.open.notify_one();
+        batch.next().await;
+        Ok(7)
+    }
+    let node = start(host(log()).workflow(WorkflowType::new(FLOW, flow))).await;
+    for (id, has_started) in [("requested", 0), ("started", 1)] {
+        let run = node.client().workflow(FLOW, id);
+        assert_eq!(run.run(&has_started).await.unwrap(), 7);
+        let warning = &run.details().await.unwrap().warnings[0];
+        assert_eq!(warning.reason, "STEP_NOT_POLLED");
+        assert!(warning.message.contains("\"slow\""), "{warning:?}");
+    }
+}
+
+#[tokio::test]
+async fn an_uninterruptible_step_starts_retries_and_outlives_its_session_without_polls() {
+    async fn flow(wf: Workflow<'_>, _: u32) -> ActionResult<u32> {
+        let gate = wf.extension::<Arc<Gate>>()?.clone();
+        let upload = wf.uninterruptible_step("upload", Codec::json(), move |attempt| {
+            let gate = gate.clone();
+            async move {
+                if attempt.number == 1 {
+                    return Err("unavailable".into());
+                }
+                gate.pass().await;
+                Ok(attempt.number)
+            }
+        });
+        let mut upload = upload.retry(attempts(2)).into_future();
+        let _requested = futures::poll!(&mut upload);
+        wf.signal(APPROVED).await?;
+        Ok(upload.await?)
+    }
+    let gate = Arc::<Gate>::default();
+    let node = start(host(log())).await;
+    let link = Link::to(&node).await;
+    let workflow = WorkflowType::new(FLOW, flow).extension(gate.clone());
+    let _host = connect(&link, Host::builder().workflow(workflow)).await;
+    let run = node.client().workflow(FLOW, "r");
+    run.start(&0).await.unwrap();
+    timeout(Duration::from_mins(1), gate.reached.notified()).await.unwrap();
+    link.while_broken(async { gate.open.notify_one() }).await;
+    run.signal(APPROVED, &()).await.unwrap();
+    assert_eq!(run.result().await.unwrap(), 2);
+    assert!(run.details().await.unwrap().warnings.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn buffered_steps_that_are_all_polled_cause_no_warning() {
+    async fn flow(wf: Workflow<'_>, count: u32) -> ActionResult<u32> {
+        let steps = stream::iter(0..count).map(|item| {
+            let body = move |_| async move { Ok(tokio::spawn(async move { item }).await?) };
+            wf.step(&item.to_string(), body).into_future()
+        });
+        let items: Vec<_> = steps.buffer_unordered(4).boxed().try_collect().await?;
+        Ok(items.iter().sum())
+    }
+    let node = start(host(log()).workflow(WorkflowType::new(FLOW, flow))).await;
+    let run = node.client().workflow(FLOW, "r");
+    assert_eq!(run.run(&20).await.unwrap(), 190);
+    let warnings = run.details().await.unwrap().warnings;
+    assert!(warnings.is_empty(), "{warnings:?}");
 }
