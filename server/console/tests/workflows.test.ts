@@ -130,6 +130,7 @@ story("an operator retries, forks and cancels a run", async (page) => {
   await choose(button(page, "child ship"));
   await confirm(panel(page, "Operation"), "Fork before this");
   await sees(page, "Order/o2-fork");
+  await sees(page, /The fork was created\. It repeats/);
   await confirm(panel(page, "Run"), "Cancel");
   await sees(panel(page, "Run"), /^cancelled$/);
 });

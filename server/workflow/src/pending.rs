@@ -176,6 +176,11 @@ impl Pending {
         self.attempts.saturating_sub(self.uncounted + u32::from(is_under_way)) >= FAILING_ATTEMPTS
     }
 
+    /// Returns when the latest attempt began. With an advanced test clock, the result can be earlier.
+    pub(crate) fn attempt_since(&self) -> i64 {
+        self.since.max(self.timeout_at.saturating_sub_unsigned(self.timeout_ms))
+    }
+
     pub(crate) fn is_compensation(&self) -> bool {
         self.name.starts_with(UNDO_PREFIX)
     }

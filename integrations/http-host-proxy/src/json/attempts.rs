@@ -98,23 +98,28 @@ impl Attempts {
                     attempt.raw.forget();
                 }
             }
-            if attempt.is_lost() {
-                sleep(LOST_TIMEOUT).await;
-            }
-            attempts.remove(&attempt);
+            attempts.remove(&attempt).await;
         });
     }
 
-    fn remove(&self, attempt: &Arc<Attempt>) {
+    async fn remove(&self, attempt: &Arc<Attempt>) {
+        if attempt.is_lost() {
+            sleep(LOST_TIMEOUT).await;
+        }
         self.0.send_modify(|state| state.running.retain(|_, it| !Arc::ptr_eq(it, attempt)));
     }
 
-    /// Reports the step's lost attempt again, if it has one. Its body has outlived the turn's connection.
-    fn resume(self: &Arc<Self>, name: &str) {
+    /// Reports an attempt again if it was taken for lost. Without a number, this applies to the step's latest attempt.
+    fn resume(self: &Arc<Self>, name: &str, number: Option<u32>) {
         let mut resumed = None;
         self.0.send_modify(|state| {
-            let lost = state.running.iter_mut().find(|(key, it)| key.0 == name && it.is_lost());
-            if let Some((_, attempt)) = lost {
+            let matching = state
+                .running
+                .iter_mut()
+                .filter(|(key, _)| key.0 == name && number.is_none_or(|it| it == key.1));
+            if let Some((_, attempt)) =
+                matching.max_by_key(|(key, _)| key.1).filter(|(_, it)| it.is_lost())
+            {
                 let phase = watch::Sender::new(Phase::Reported);
                 *attempt = Arc::new(Attempt { raw: attempt.raw.resume(), phase });
                 resumed = Some(Arc::clone(attempt));
@@ -124,7 +129,7 @@ impl Attempts {
         let attempts = Arc::clone(self);
         tokio::spawn(async move {
             attempt.follow_body().await;
-            attempts.remove(&attempt);
+            attempts.remove(&attempt).await;
         });
     }
 
@@ -154,7 +159,10 @@ impl Attempts {
 
     /// Ends the step's attempt if it is overdue or lost.
     pub(super) fn on_late_report(self: &Arc<Self>, name: &str, report: proto::StepReport) {
-        self.resume(name);
+        // The node would not count a lost attempt whose report is empty.
+        if report.outcome.is_some() {
+            self.resume(name, None);
+        }
         let state = self.0.borrow();
         let attempts = state.running.iter().filter(|(key, _)| key.0 == name);
         if let Some((_, latest)) = attempts.max_by_key(|(key, _)| key.1) {
@@ -164,7 +172,7 @@ impl Attempts {
 
     /// Returns false if the attempt is not running.
     pub(super) fn on_update(self: &Arc<Self>, update: AttemptUpdate) -> Result<bool, String> {
-        self.resume(&update.name);
+        self.resume(&update.name, Some(update.number));
         let Some(attempt) = self.0.borrow().running.get(&(update.name, update.number)).cloned()
         else {
             return Ok(false);
@@ -230,7 +238,7 @@ impl Attempt {
                 biased;
                 _ = self.raw.ended() => return,
                 request = timeout(ALIVE_TIMEOUT, phase.changed()) => if request.is_err() {
-                    break;
+                    self.phase.send_replace(Phase::Lost);
                 },
             }
         }

@@ -1,4 +1,9 @@
 <!-- One run of a workflow: its status, what it waits for, and its timeline. -->
+<script lang="ts" module>
+  /** The message for the page of a new fork, which replaces the current page. */
+  let forkText = "";
+</script>
+
 <script lang="ts">
   import { api } from "../lib/api";
   import { moment } from "../lib/format";
@@ -33,16 +38,22 @@
   const catalog = getCatalog();
   const hosts = $derived(catalog.data?.types.find(({ definition }) => definition?.name === actor.type)?.hosts);
   const operation = new Operation(polled.refresh);
+  operation.resultText = forkText;
+  forkText = "";
   let signal = $state("");
   let signalValue = $state("");
 
   const call = (action: string, done: string, value = "", key = actor.key): Promise<void> =>
     operation.run(async (options) => {
       const reply = await api.gateway.invoke({ actor: { ...actor, key }, action, argument: value ? { case: "jsonText", value } : undefined }, options);
-      if (key !== actor.key) location.hash = link("run", { ...actor, key });
       if (action !== "retry" && action !== "fork") return done;
       const { repeats = [], moreRepeats } = JSON.parse(replyText(reply)) ?? {};
-      return `${done} It repeats ${repeats.join(", ") || "no operation"}${moreRepeats ? ` and ${moreRepeats} more` : ""}.`;
+      const text = `${done} It repeats ${repeats.join(", ") || "no operation"}${moreRepeats ? ` and ${moreRepeats} more` : ""}.`;
+      if (action === "fork") {
+        forkText = text;
+        location.hash = link("run", { ...actor, key });
+      }
+      return text;
     });
 </script>
 

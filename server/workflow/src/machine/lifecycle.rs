@@ -99,6 +99,9 @@ pub(super) fn wake(cx: &mut Context<'_>, state: &mut RunState) {
 
 pub(super) fn on_timer(cx: &mut Context<'_>, state: &mut RunState) {
     cx.changes.delete |= state.expires_at.is_some_and(|at| at <= cx.now.wall);
+    if cx.changes.delete {
+        state.stragglers.clear(cx);
+    }
     if let Some(blocked) = &mut state.blocked
         && blocked.retry_at.take_if(|at| *at <= cx.now.wall).is_some()
     {
@@ -230,9 +233,7 @@ pub(super) fn terminate(cx: &mut Context<'_>, state: &mut RunState, reason: &str
     let entry = cancellation("terminated", reason, by);
     state.error.clone_from(&entry.error);
     // The timeline and a fork must show that these steps may have had an effect.
-    for step in
-        state.waiting.iter().filter(|it| matches!(it.state, Phase::Running | Phase::Interrupted))
-    {
+    for step in state.waiting.iter().filter(|it| it.kind == Kind::Step && it.attempts > 0) {
         cx.record(Entry { error: entry.error.clone(), ..step.entry(Event::AttemptFailed) });
     }
     cx.record(entry);

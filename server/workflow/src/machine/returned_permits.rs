@@ -20,7 +20,7 @@ pub(super) struct ReturnedPermit {
     pub(super) token: String,
     /// The prefix of their names.
     pub(super) scope: String,
-    /// When they began.
+    /// When their attempts began.
     pub(super) held: RangeInclusive<i64>,
 }
 
@@ -70,7 +70,7 @@ impl ReturnedPermits {
         }
         let stopped =
             operations.iter().filter(|it| it.state == Phase::Running && it.stop.is_some());
-        let stopped = stopped.map(|it| (token, it.name.as_str(), it.since));
+        let stopped = stopped.map(|it| (token, it.name.as_str(), it.attempt_since()));
         let running = Vec::from_iter(stopped.chain(stragglers.running()));
         let unused = self.0.extract_if(.., |it| !running.iter().any(|step| it.covers(*step)));
         unused.for_each(|it| it.release(cx));

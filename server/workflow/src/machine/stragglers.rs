@@ -26,7 +26,7 @@ pub(super) struct Straggler {
     token: String,
     execution: u32,
     attempt: u32,
-    /// When its operation began.
+    /// When it began.
     since: i64,
     /// True if the step has a compensation.
     pub(super) undo: bool,
@@ -50,7 +50,7 @@ impl Straggler {
             token: token.to_owned(),
             execution: pending.execution,
             attempt: pending.attempts,
-            since: pending.since,
+            since: pending.attempt_since(),
             undo: pending.undo,
             until: cx.now.after(pending.timeout_ms.max(limits::STEP_OVERRUN_WAIT_MIN_MS)),
             ..Self::default()
@@ -82,7 +82,7 @@ impl Stragglers {
         self.0.iter().filter(|it| it.lost_at.is_some()).map(|it| (&*it.name, it.attempt, it.until))
     }
 
-    /// Returns the token, the name and the beginning of each awaited straggler's operation.
+    /// Returns the token, the name and the beginning of each awaited straggler.
     pub(super) fn running(&self) -> impl Iterator<Item = (&str, &str, i64)> {
         self.0.iter().filter(|it| it.lost_at.is_some()).map(|it| (&*it.token, &*it.name, it.since))
     }

@@ -45,11 +45,13 @@ fn a_stored_run_continues_and_compensates() {
 fn every_field_of_format_2_is_kept() {
     let state = r##"{"status":"blocked","startedAt":5,"operations":2,"entries":4,"bytes":400,"token":"t","inputHash":"",
     "waiting":[{"name":"a","kind":"step","state":"running","since":6,"number":1,"outlasted":true,"hasSignal":true,
-    "superseded":true,"nonce":"n","inReplay":true,"repeatable":true,
+    "superseded":true,"nonce":"n","inReplay":true,"isHostDraining":true,"repeatable":true,
     "execution":2,"timeoutAt":9,"timeoutMs":3,"disconnect":"crashed","checkpoint":{"json":7},"checkpointAt":8,
     "invalidResult":"large","arguments":"#1f","ordered":true,"afterError":2}],
     "blocked":{"reason":"HOST_FAILED","message":"m","since":7,"builds":[3]},"unread":{"go":1},"permitTickets":{"slot":"t-1"},
-    "stragglers":[{"name":"b","token":"t","execution":1,"attempt":1,"undo":true,"undoAt":8,"lostAt":9,"until":10,"permit":null}],
+    "stragglers":[{"name":"b","token":"t","execution":1,"attempt":1,"since":6,"undo":true,"undoAt":8,"lostAt":9,"until":10,
+    "permit":null}],"returnedPermits":[{"permit":{"actor":{"system":"default","type":"Flow","key":"$limit/k"},"ticket":"t-2"},
+    "token":"t","scope":"x/","held":{"start":5,"end":7}}],
     "failing":true,"warnings":[{"reason":"FOREIGN_WAIT","message":"m"}],"customStatus":{"done":1},
     "storedStatus":{"count":2,"binary":{"base64":"CAE="}},"crashes":2,"hasSlowThreads":true,"repair":{"failingAt":3,
     "failed":{"repeats":["a"],"moreRepeats":1},"stopped":{"repeats":[],"moreRepeats":0},"handler":"refund"}}"##;

@@ -260,3 +260,16 @@ fn an_idle_host_can_pause_a_wait_before_a_signal_is_matched() {
     flow.request("unread", Request::Pause(true));
     assert_eq!(flow.answer_idle_check(), [value("read", "1")]);
 }
+
+#[test]
+fn a_signal_reaches_an_execution_that_has_long_been_idle() {
+    let mut flow = Fixture::start();
+    for number in 0..500 {
+        flow.run_step(&number.to_string(), "");
+    }
+    flow.request("go", signal("go"));
+    flow.wait(20);
+    flow.answer_idle_check();
+    flow.wait(40_000);
+    assert_eq!(flow.send("go", "1"), [value("go", "1")]);
+}
