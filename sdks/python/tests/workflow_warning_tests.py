@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import inspect
 import re
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
@@ -105,6 +106,32 @@ async def unfinished_generator(wf: Workflow) -> None:
     await wf.step("work", int)
 
 
+async def step_without_await(wf: Workflow) -> None:
+    _ = wf.scope("user").step("mail", int)
+
+
+async def sleep_without_await(wf: Workflow) -> None:
+    _ = wf.sleep(name="trial", duration=60)
+
+
+async def step_that_is_awaited_later(wf: Workflow) -> None:
+    assert inspect.iscoroutinefunction(wf.step)
+    later = wf.step("later", int)
+    await wf.step("work", int)
+    await later
+
+
+async def unfinished_step(wf: Workflow) -> asyncio.Task[Any]:
+    task = asyncio.create_task(wf.step("poll", lambda: asyncio.Event().wait()))
+    await wf.step("work", int)
+    return task
+
+
+async def cancelled_steps(wf: Workflow) -> None:
+    (await unfinished_step(wf)).cancel()
+    asyncio.create_task(wf.step("unstarted", int)).cancel()
+
+
 class Declined(Exception):
     def __init__(self) -> None:
         super().__init__("no funds")
@@ -159,6 +186,11 @@ WARNINGS = {
     changed_receiver: "ARGUMENTS_CHANGED: .*'pay' has changed its Cart.*",
     harmless_receivers: "",
     unfinished_generator: "",
+    step_without_await: "STEP_NOT_AWAITED: .*wf.step.*'mail'.*",
+    sleep_without_await: "STEP_NOT_AWAITED: .*wf.sleep.*'trial'.*",
+    step_that_is_awaited_later: "",
+    unfinished_step: 'STEP_NOT_AWAITED: .*"poll".*',
+    cancelled_steps: "",
     result_without_room_for_details: "FIELD_NOT_STORED: .*",
     handler_for_the_class: "",
     handler_for_any_operation: "",
@@ -166,6 +198,7 @@ WARNINGS = {
 }
 
 
+@pytest.mark.filterwarnings("ignore:coroutine .Workflow.* was never awaited")
 @pytest.mark.parametrize("body", WARNINGS)
 async def a_run_has_only_the_expected_warning(body: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("CALLBOARD", str(binary()))

@@ -18,6 +18,7 @@ from .foreignwaits import TOLERATED, ForeignWait
 from .losers import BranchTask, current_branch, mark_lost
 from .receivers import Receivers
 from .stablesets import NumberedFuture
+from .unawaited import UnawaitedOperations
 from .workflowfailure import describe_unread
 
 #: The scheduler of the current task. It is unset in the body of a step.
@@ -57,6 +58,7 @@ class Branches:
         #: The foreign wait to whose end the function is reacting, if operations were pending.
         self.foreign_cause = ""
         self.receivers = Receivers()
+        self.unawaited = UnawaitedOperations()
         self._observer: Observer | None = observer
         self._loop = asyncio.get_running_loop()
         self._context = contextvars.Context()
@@ -94,6 +96,7 @@ class Branches:
     def close(self) -> None:
         """Leaves the remaining tasks to the event loop. Queued callbacks still run."""
         self._observer = None
+        self.unawaited.clear()
         self._tasks.clear()
         self._failed.clear()
         self._schedule()
@@ -107,8 +110,9 @@ class Branches:
             waits = [ForeignWait(foreignwaits.of_task(task)) for task in reversed(self._tasks)]
         return min(waits, key=lambda wait: wait.is_uncertain, default=None)
 
-    def report_unread_exceptions(self) -> None:
-        """Warns of a bug in a task that the function has not joined."""
+    def report_unawaited(self) -> None:
+        """Warns of an operation without `await`, and of a bug in a task that nothing has joined."""
+        self._warn("STEP_NOT_AWAITED", self.unawaited.describe_dropped())
         for task in (*self._failed, *self._tasks):
             if (error := task.unread_exception()) is not None:
                 self._warn("UNREAD_EXCEPTION", describe_unread(error))

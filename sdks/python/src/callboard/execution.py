@@ -87,6 +87,7 @@ class Execution:
         self._ended = asyncio.Event()
         self._unwinding = asyncio.Event()
         self._branches = Branches(self)
+        self.unawaited = self._branches.unawaited
         self._context = outside()
         self._warnings: set[str] = set()
         self._is_blocked = False
@@ -141,8 +142,9 @@ class Execution:
     ) -> pb.WorkflowResponse:
         """Returns the final response to a request."""
         signal = request.signal.signal
-        if signal and self._signals.is_awaited(signal):
-            # If the earlier wait was just cancelled, the node must learn of that first.
+        stops_others = self.has_pending_operations() and _is_normal_end(request)
+        if stops_others or (signal and self._signals.is_awaited(signal)):
+            # If an earlier operation was just cancelled, the node must learn of that first.
             await self._branches.defer()
         await self.check_usable(request.name)
         self._check_branch(request)
@@ -203,7 +205,7 @@ class Execution:
 
         def answer() -> None:
             if not check.quick:
-                self._branches.report_unread_exceptions()
+                self._branches.report_unawaited()
             request = pb.WorkflowRequest(idle=check.number)
             if self._number and not check.quick and (wait := self._branches.foreign_wait()):
                 request.foreign_wait.description = wait.description
@@ -238,7 +240,7 @@ class Execution:
             )
         kind = request.WhichOneof("request")
         if kind in ("finish", "restart"):
-            self._branches.report_unread_exceptions()
+            self._branches.report_unawaited()
         if kind in ("signal", "finish", "restart") and (
             unread := self._signals.describe_unread(request.signal.signal)
         ):
@@ -404,6 +406,11 @@ class Execution:
 def _complete(outcome: asyncio.Future[pb.WorkflowResponse], response: pb.WorkflowResponse) -> None:
     if not outcome.done():
         outcome.set_result(response)
+
+
+def _is_normal_end(request: pb.WorkflowRequest) -> bool:
+    is_end = request.WhichOneof("request") in ("finish", "restart")
+    return is_end and request.finish.WhichOneof("outcome") is None
 
 
 def _check_outside_step(name: str) -> None:

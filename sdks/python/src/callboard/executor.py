@@ -35,11 +35,11 @@ from .statecell import StateCell
 from .statecodec import StateError
 from .telemetry import TRACE_MODULE, TurnSpan
 from .threads import Threads
+from .trackedworkflow import TrackedWorkflow
 from .turnprotocols import Link
 from .turnstream import TurnStream
 from .turntracker import TurnTracker
 from .workflowdef import WorkflowDef
-from .workflows import Workflow
 
 LOG = logs.logger("callboard.host")
 NEVER = math.inf
@@ -197,7 +197,7 @@ class Executor:
         turns.executions[turn.turn_id] = execution
         try:
             if not turns.refused(turn.turn_id):
-                await execution.run(Workflow(execution))
+                await execution.run(TrackedWorkflow(execution))
         finally:
             turns.executions.pop(turn.turn_id).cancel()
             turns.ended(turn.turn_id)
