@@ -40,6 +40,22 @@ const echo = defineWorkflow({
   run: async (wf, first: bigint) => (await wf.step("copy", () => first)) + (await wf.signal("add")),
 });
 
+test("a step that an unawaited helper requests just after the return is reported", async (t) => {
+  const workflow = defineWorkflow({
+    name: "Hasty",
+    async run(wf) {
+      const notify = async (): Promise<void> => {
+        for await (const _ of ["subject", "body"]);
+        await wf.step("mail", ({ signal }) => once(signal, "abort").then(() => {}));
+      };
+      void notify();
+    },
+  });
+  const run = (await start(t, workflow)).client.workflow(workflow, "r");
+  await run.run();
+  assert.deepEqual((await run.status()).warnings?.map(({ reason }) => reason), ["STEP_NOT_AWAITED"]);
+});
+
 test("an eager step starts at once, and its retry has the same idempotency key", async (t) => {
   const keys: string[] = [];
   const workflow = defineWorkflow({

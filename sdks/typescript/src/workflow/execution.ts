@@ -292,13 +292,21 @@ export class WorkflowExecution implements BranchObserver {
       this.checkBranch("return");
       if (this.branches.hasUnread) await this.branches.flushRejections();
       this.branches.checkEnd(false);
-      return this.#eager && this.attempts.size === 0 ? this.#end(end) : this.#finish({ case: undefined }, end);
+      return this.#eager && this.attempts.size === 0 && (await this.#staysIdle()) ? this.#end(end) : this.#finish({ case: undefined }, end);
     } catch (error) {
       this.checkBranch("throw");
       if (this.branches.hasUnread) await this.branches.flushRejections();
       this.branches.checkEnd(false);
       runOutside(() => this.fail(mainCause(error)));
     }
+  }
+
+  /** Runs the remaining microtasks. Returns false if an unawaited branch has sent a request, which the node must still see. */
+  async #staysIdle(): Promise<boolean> {
+    const index = this.#index;
+    this.#eager = false;
+    await new Promise((resolve) => process.nextTick(resolve));
+    return this.#index === index;
   }
 
   /** Ends the function with an exception. */
