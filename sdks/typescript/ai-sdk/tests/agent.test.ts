@@ -204,7 +204,7 @@ test("a cancellation aborts the model call and fails the stream", async () => {
 test("an unsupported option blocks the run before any model call", async () => {
   for (const name of ["stopWhen", "prepareStep", "output", "onFinish", "experimental_onStepStart"]) {
     const { run, calls } = await startAgent({ [name]: () => {} } as Partial<AgentSettings>);
-    await assert.rejects(run.result({ timeout: "10s" }), { reason: "RUN_BLOCKED", message: new RegExp(`option "${name}" is not supported`) });
+    await assert.rejects(run.result(), { reason: "RUN_BLOCKED", message: new RegExp(`option "${name}" is not supported`) });
     assert.equal(calls.items.length, 0);
   }
 });

@@ -114,7 +114,7 @@ test("parallel agents receive their own decisions and stops, and are refused wit
     },
   });
   await node.deploy([], [team], [replies]);
-  await assert.rejects(node.client.workflow(team, "shared").run(false, { timeout: "10s" }), { reason: "RUN_BLOCKED", message: /option "signals"/ });
+  await assert.rejects(node.client.workflow(team, "shared").run(false), { reason: "RUN_BLOCKED", message: /option "signals"/ });
 
   const run = node.client.workflow(team, "own");
   await run.start(true);

@@ -1,7 +1,6 @@
 /** Tests what a chat stores, and what its model and its tabs see of it. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { setTimeout } from "node:timers/promises";
 
 import { jsonAction } from "@callboard/sdk";
 import { tool } from "ai";
@@ -12,6 +11,20 @@ import { Queue } from "./support/model.js";
 
 const plain = (execute: () => unknown) => tool({ inputSchema: z.object({}), execute });
 const operate = (run: string, action: string, options?: object) => node.client.invoke({ system: "default", type: "ChatRun", key: run }, jsonAction<object | undefined, unknown>(action), options);
+const unfinishedReply = (chat: string) => client.call<string>({ type: "Chat", key: chat }, "unfinished");
+
+/** Returns the id of the reply after `previous`, once it has found the chat's first reply unfinished. */
+async function waitingReply(chat: string, previous: string): Promise<string> {
+  await until(async () => (await unfinishedReply(chat)) !== previous);
+  const reply = await unfinishedReply(chat);
+  await until(async () => {
+    // The chat starts the run with a one-way call, which may not have arrived yet.
+    const run = await client.workflow("ChatRun", reply).status().catch((error) => assert.equal(error.reason, "UNKNOWN_RUN"));
+    assert.equal(run?.status ?? "running", "running");
+    return run?.waiting.some(({ name }) => name.startsWith("earlier-1/pause-"));
+  });
+  return reply;
+}
 
 test("a message during a wait for approval sees the calls that the stopped reply has made", async () => {
   const { tab, calls, transport, answer } = await startChat({ tools: { book: plain(() => "booked") }, toolApproval: { book: "user-approval" } });
@@ -30,11 +43,12 @@ test("later messages wait for a tool that ignores the stop", async () => {
   void tab.sendMessage({ text: "One" });
   (await calls.next()).tool("a", "book").finish();
   const finish = await started.next();
+  const first = await unfinishedReply(id);
   await transport.stop(id);
   void tab.sendMessage({ text: "Two" });
-  await setTimeout(200);
+  const second = await waitingReply(id, first);
   const third = tab.sendMessage({ text: "Three" });
-  await setTimeout(500);
+  await waitingReply(id, second);
   finish();
   const { prompt, results } = await answer(third);
   assert.deepEqual([prompt.map(({ role }) => role), results], [["user", "assistant", "tool", "user", "user"], { a: "booked" }]);
@@ -63,7 +77,7 @@ test("a blocked reply fails the next one, until it is terminated", async () => {
   });
   void tab.sendMessage({ text: "One" });
   await until(() => requests.length > 0);
-  const blocked = await client.call<string>({ type: "Chat", key: id }, "unfinished");
+  const blocked = await unfinishedReply(id);
   await assert.rejects(client.workflow("ChatRun", blocked).result(), { reason: "RUN_BLOCKED" });
   await tab.sendMessage({ text: "Two" });
   assert.equal(tab.error?.message, "The reply failed with EARLIER_REPLY_BLOCKED.");

@@ -50,7 +50,7 @@ export async function startChat(settings: Partial<AgentSettings> = {}) {
 }
 
 export async function until(condition: () => unknown): Promise<void> {
-  while (!condition()) {
+  while (!(await condition())) {
     await setTimeout(10);
   }
 }
