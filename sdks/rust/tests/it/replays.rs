@@ -137,7 +137,10 @@ async fn a_native_sleep_in_a_parallel_branch_only_causes_a_warning() {
         };
         Ok(futures::try_join!(wf.signal(ITEM), late)?.0)
     }
-    assert_warns(WorkflowType::new(FLOW, flow), "tokio::time").await;
+    let node = start(host(log()).workflow(WorkflowType::new(FLOW, flow))).await;
+    let run = node.client().workflow(FLOW, "r");
+    assert_eq!(run.run(&()).await.unwrap(), 7);
+    assert_eq!(run.details().await.unwrap().warnings[0].reason, "FOREIGN_WAIT");
 }
 
 #[tokio::test]
