@@ -166,14 +166,6 @@ func TestCodeThatCannotBeReplayedBlocksTheRun(t *testing.T) {
 			defer cancel()
 			_, _ = approved.Wait(wf.WithContext(ctx))
 		},
-		"select at replay_test.go": func(wf *workflow) {
-			ended := make(chan error, 1)
-			go func() { ended <- wf.Sleep("slow", day) }()
-			select {
-			case <-ended:
-			case <-time.After(2 * time.Second):
-			}
-		},
 	}
 	node := callboardtest.StartWith(t, alwaysReplay, onboard.Define(func(wf *workflow, mistake string) (string, error) {
 		mistakes[mistake](wf)
@@ -184,6 +176,27 @@ func TestCodeThatCannotBeReplayedBlocksTheRun(t *testing.T) {
 		failsWith(t, err, "RUN_BLOCKED")
 		failsWith(t, err, mistake)
 	}
+}
+
+func TestATimerThatWinsASelectBlocksTheRun(t *testing.T) {
+	const delayMax = 16 * time.Second // the node suspends the run after 30 s
+	racing := callboard.NewWorkflow[time.Duration, string]("Racing")
+	node := callboardtest.Start(t, racing.Define(func(wf *workflow, delay time.Duration) (string, error) {
+		ended := make(chan error, 1)
+		go func() { ended <- wf.Sleep("slow", day) }()
+		select {
+		case <-ended:
+		case <-time.After(delay):
+		}
+		return echo(wf, "next", "unnoticed")
+	}))
+	// The SDK must sample the select before the timer fires, and no event shows that it has. A slow machine needs a longer timer.
+	var err error
+	for delay := 250 * time.Millisecond; delay <= delayMax && err == nil; delay *= 2 {
+		_, err = racing.Run(t.Context(), node.Client, delay.String(), delay)
+	}
+	failsWith(t, err, "RUN_BLOCKED")
+	failsWith(t, err, "select at replay_test.go")
 }
 
 func TestANativeSleepOnlyWarns(t *testing.T) {
