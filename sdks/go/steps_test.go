@@ -91,6 +91,11 @@ type apiError struct {
 	Request *http.Request
 	Details map[string]string
 	Cause   error
+
+	PaymentRequest struct{ ID, IdempotencyKey string }
+	Response       *http.Response
+	RawHeaders     []string
+	Value          any
 }
 
 func (apiError) Error() string { return "refused" }
@@ -103,6 +108,11 @@ func extract[T error](err error) T {
 func TestAStoredErrorAnswersLikeTheOriginalOrWarns(t *testing.T) {
 	missing := &fs.PathError{Op: "open", Err: syscall.ENOENT}
 	late := &url.Error{Op: "Get", Err: &net.OpError{Op: "dial", Addr: &net.TCPAddr{Port: 1}, Err: os.ErrDeadlineExceeded}}
+	ordinary := apiError{
+		Header: http.Header{"Retry-After": {"3"}}, RawHeaders: []string{"Age", "1"}, Value: map[string]any{"key": "Bearer token expired"},
+		PaymentRequest: struct{ ID, IdempotencyKey string }{"p1", "k1"},
+	}
+	allFields := func(e error) any { return fmt.Sprintf("%#v", extract[apiError](e)) }
 	cases := map[string]struct {
 		err   error
 		check func(error) any
@@ -115,7 +125,12 @@ func TestAStoredErrorAnswersLikeTheOriginalOrWarns(t *testing.T) {
 		"notNet":    {err: errGone, check: func(e error) any { return extract[net.Error](e) }},
 		"dropped":   {retryError{func() {}}, func(e error) any { return errors.As(e, new(retryError)) }, true},
 		"token":     {apiError{APIKey: "k"}, func(e error) any { return errors.As(e, new(apiError)) }, true},
-		"header":    {err: apiError{Status: 429, Header: http.Header{"A": {"b"}}, Request: new(http.Request)}, check: func(e error) any { return extract[apiError](e).Status }},
+		"ordinary":  {err: ordinary, check: allFields},
+		"cookie":    {apiError{Header: http.Header{"Set-Cookie": {"a=b"}}}, allFields, true},
+		"request":   {apiError{Request: new(http.Request)}, allFields, true},
+		"untyped":   {apiError{Value: map[string]any{"left": 3}}, allFields, true},
+		"cause":     {apiError{Cause: errors.New("password=a")}, allFields, true},
+		"query":     {err: &url.Error{URL: "https://shop.invalid/?page=2", Err: errGone}, check: func(e error) any { return extract[*url.Error](e) }},
 		"list":      {err: errorList{errGone, httpError{410}}, check: func(e error) any { return extract[httpError](extract[errorList](e)[1]) }},
 		"json":      {err: json.Unmarshal([]byte(`""`), new(int)), check: func(e error) any { return extract[*json.UnmarshalTypeError](e) }},
 		"sameType":  {err: httpError{410}, check: func(e error) any { return errors.Is(e, httpError{}) && !errors.Is(e, callboard.ErrSuspended) }},
@@ -164,15 +179,27 @@ func TestOnlyTheCauseOfAStepsErrorHasItsGRPCCode(t *testing.T) {
 
 func TestAStoredErrorHasNoCredentials(t *testing.T) {
 	failure := &url.Error{Op: "Get", URL: "https://hunter2@shop.invalid/pay?appid=hunter2", Err: apiError{
-		Status: 401, APIKey: "hunter2", Header: http.Header{"X-Own": {"hunter2"}}, Cause: errors.New("host=db password=hunter2"),
-		Details: map[string]string{"access_token": "hunter2", "source": "postgres://ada:hunter2@db/shop", "next": "/pay?id=7"},
+		Status: 401, APIKey: "hunter2", Header: http.Header{"X-Api-Key": {"hunter2"}}, Cause: errors.New("host=db password=hunter2"),
+		Details:    map[string]string{"access_token": "hunter2", "source": "postgres://ada:hunter2@db/shop", "next": "/pay?id=7"},
+		RawHeaders: []string{"Authorization", "hunter2"}, Value: []any{`{"password": "hunter2"}`, "Bearer hunter2"},
 	}}
 	seen := inspectFailure(t, failure, func(err error) string {
 		own := extract[apiError](err)
-		return fmt.Sprintln(err, errors.Unwrap(err), extract[*url.Error](err).URL, own.APIKey, own.Header, own.Cause, own.Details, own.Status)
+		return fmt.Sprintln(err, errors.Unwrap(err), extract[*url.Error](err).URL, own.RawHeaders, own.Value, own.APIKey, own.Header, own.Cause, own.Details, own.Status)
 	})
 	equal(t, strings.ReplaceAll(seen, "hunter2", ""), seen)
 	failsWith(t, errors.New(seen), "next:/pay?id=7 source:postgres://REDACTED@db/shop] 401")
+}
+
+func TestAStoredResponseKeepsItsOrdinaryHeaders(t *testing.T) {
+	request, err := http.NewRequest(http.MethodGet, "https://ada:hunter2@shop.invalid/?key=hunter2&page=2", nil)
+	ok(t, err)
+	request.SetBasicAuth("ada", "hunter2")
+	response := &http.Response{StatusCode: 429, Header: http.Header{"Retry-After": {"3"}, "Set-Cookie": {"a=hunter2"}}, Request: request}
+	equal(t, inspectFailure(t, apiError{Response: response}, func(err error) string {
+		seen := extract[apiError](err).Response
+		return fmt.Sprint(seen.StatusCode, seen.Header, seen.Request.URL, seen.Request.Header)
+	}), "429 map[Retry-After:[3] Set-Cookie:[REDACTED]] https://shop.invalid/?key=REDACTED&page=2 map[Authorization:[REDACTED]]")
 }
 
 func TestTimesWithLocationsAreStoredAsPlainJSON(t *testing.T) {

@@ -1,10 +1,12 @@
 package errorchain
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"reflect"
 	"slices"
+	"strings"
 	"syscall"
 
 	statuspb "google.golang.org/genproto/googleapis/rpc/status"
@@ -176,25 +178,42 @@ func (s stored) construct(variable reflect.Value, parents []int) bool {
 	if value.Kind() == reflect.Pointer {
 		value.Set(reflect.New(value.Type().Elem()))
 	}
-	hasFields, hasCauses := !l.Incomplete, true
+	var changed []string
 	for name, field := range fieldsOf(value) {
-		if causes := l.Causes[name]; len(causes) > 0 {
-			hasCauses = s.tree.setCauses(field, causes, append(parents, s.at)) && hasCauses
-		} else if data := l.Fields[name]; data != nil {
-			isExact := decodeField(data, field) == nil && (!isRedacted(data) || l.isFrom("net/url"))
-			hasFields = hasFields && (isExact || transportField.MatchString(name))
+		if !s.setField(name, field, parents) {
+			changed = append(changed, name)
 		}
 	}
 	own, _ := value.Interface().(error)
 	isUsable := hasText(own)
-	if !isUsable || !hasCauses || !hasFields {
-		s.tree.Warn(fmt.Sprintf("the stored %s lacks fields that are credentials, or that the journal cannot hold; inspect the "+
-			"error inside the step, or tag those fields `json:\"-\"`", l.Type))
+	if !isUsable || l.Incomplete || len(changed) > 0 {
+		s.tree.Warn(fmt.Sprintf("the stored %s differs from the original in %s, because the journal holds only small JSON values and no "+
+			"credentials; inspect the error inside the step, or give such fields concrete types or the tag `json:\"-\"`",
+			l.Type, cmp.Or(strings.Join(changed, ", "), "its content")))
 	}
 	if isUsable {
 		variable.Set(value)
 	}
 	return isUsable
+}
+
+// setField reports whether the field has its original value.
+func (s stored) setField(name string, field reflect.Value, parents []int) bool {
+	l := s.link()
+	if causes := l.Causes[name]; len(causes) > 0 {
+		return s.tree.setCauses(field, causes, append(parents, s.at)) && !slices.ContainsFunc(causes, s.tree.hasRedactedText)
+	}
+	if data := l.Fields[name]; data != nil {
+		// Handlers extract a url.Error for its cause, and cannot tag its fields.
+		if decodeField(data, field) != nil || isRedacted(data) && !l.isFrom("net/url") {
+			return false
+		}
+	}
+	return !slices.Contains(l.Changed, name)
+}
+
+func (t *tree) hasRedactedText(at int) bool {
+	return t.has(at) && !t.links[at].IsOuter && strings.Contains(t.links[at].Text, redacted)
 }
 
 func (t *tree) setCauses(field reflect.Value, causes, parents []int) bool {

@@ -3,7 +3,6 @@ package errorchain
 import (
 	"encoding/json"
 	"errors"
-	"net/url"
 	"reflect"
 	"slices"
 
@@ -99,9 +98,6 @@ func (e *encoder) renumber(s stored) link {
 }
 
 func (e *encoder) addFields(l *link, err error) {
-	if request, ok := err.(*url.Error); ok {
-		err = &url.Error{Op: request.Op, URL: redactQuery(request.URL), Err: request.Err}
-	}
 	l.Fields, l.Causes = map[string]json.RawMessage{}, map[string][]int{}
 	value := reflect.New(reflect.TypeOf(err)).Elem()
 	value.Set(reflect.ValueOf(err))
@@ -127,8 +123,11 @@ func (e *encoder) addFields(l *link, err error) {
 			l.Causes[name], l.Incomplete = e.refer(causes...), l.Incomplete || len(causes) > linksMax
 		case err == nil && len(data) <= fieldBytesMax:
 			l.Fields[name] = data
-		case !transportField.MatchString(name):
-			l.Incomplete = true
+			if !isStoredExactly(field) {
+				l.Changed = append(l.Changed, name)
+			}
+		default:
+			l.Changed, l.Incomplete = append(l.Changed, name), true
 		}
 	}
 }

@@ -34,7 +34,8 @@ type link struct {
 	Methods []string `json:"methods,omitempty"`
 
 	Fields     map[string]json.RawMessage `json:"fields,omitempty"`
-	Causes     map[string][]int           `json:"causes,omitempty"` // the fields that are errors or slices of errors
+	Causes     map[string][]int           `json:"causes,omitempty"`  // the fields that are errors or slices of errors
+	Changed    []string                   `json:"changed,omitempty"` // the fields that have lost data or types
 	Incomplete bool                       `json:"incomplete,omitempty"`
 
 	Matches   []string `json:"matches,omitempty"` // the texts of sentinels

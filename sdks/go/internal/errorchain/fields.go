@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"iter"
 	"net"
+	"net/http"
+	"net/url"
 	"reflect"
 
 	"callboard.invalid/callboard/internal/exactjson"
@@ -42,12 +44,53 @@ type storedAddress struct{ Net, Text string }
 func (a storedAddress) Network() string { return a.Net }
 func (a storedAddress) String() string  { return a.Text }
 
+// storedRequest and storedResponse have the fields that handlers read. They decode as the types of net/http.
+type storedRequest struct {
+	Method string
+	URL    *url.URL
+	Header http.Header
+}
+
+type storedResponse struct {
+	Status     string
+	StatusCode int
+	Header     http.Header
+	Request    *storedRequest
+}
+
+func storeRequest(request *http.Request) *storedRequest {
+	if request == nil {
+		return nil
+	}
+	kept := &storedRequest{Method: request.Method, Header: request.Header}
+	if request.URL != nil {
+		kept.URL = new(*request.URL)
+		kept.URL.User = nil
+	}
+	return kept
+}
+
+// isStoredExactly must follow a successful encodeField.
+func isStoredExactly(field reflect.Value) bool {
+	switch field.Addr().Interface().(type) {
+	case *reflect.Type, *net.Addr:
+		return true
+	case **http.Request, **http.Response:
+		return false
+	}
+	return exactjson.KeepsTypes(field)
+}
+
 func encodeField(field reflect.Value) ([]byte, error) {
 	switch at := field.Addr().Interface().(type) {
 	case *reflect.Type:
 		return json.Marshal(storedType{Long: (*at).String(), Short: (*at).Name(), OfKind: (*at).Kind()})
 	case *net.Addr:
 		return json.Marshal(storedAddress{(*at).Network(), (*at).String()})
+	case **http.Request:
+		return json.Marshal(storeRequest(*at))
+	case **http.Response:
+		return json.Marshal(storedResponse{(*at).Status, (*at).StatusCode, (*at).Header, storeRequest((*at).Request)})
 	}
 	return exactjson.MarshalWithMessages("field", field.Interface())
 }
@@ -60,6 +103,8 @@ func decodeField(data []byte, field reflect.Value) error {
 	case *net.Addr:
 		*at = new(storedAddress)
 		return json.Unmarshal(data, *at)
+	case **http.Request, **http.Response:
+		return json.Unmarshal(data, at)
 	default:
 		return exactjson.UnmarshalWithMessages("field", data, at)
 	}

@@ -3,32 +3,37 @@ package errorchain
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
 	"net/url"
 	"regexp"
 	"slices"
-	"strings"
 )
 
 const (
-	redacted    = "REDACTED"
-	secretNames = `token|secret|password|passwd|passphrase|pwd|credentials?|authorization|signature|(?:api|access|account|private|secret)[-_]?key`
+	redacted = "REDACTED"
+	// A key needs a qualifier, because most keys are identifiers, such as an idempotency key.
+	secretNames = `token|jwt|secret|password|passwd|passphrase|pwd|credentials?|authorization|cookies?|signature|` +
+		`(?:api|app|application|access|account|auth|client|encryption|functions|license|master|private|secret|signing|subscription)[-_]?key`
 )
 
 var (
-	// transportField matches the fields in which client libraries keep credentials. Most of their errors have one, so its
-	// loss gets no warning.
-	transportField = regexp.MustCompile(`(?i)(headers?|trailers?|cookies?|request|^req|config|rawquery)$`)
-	secretField    = regexp.MustCompile(`(?i)(` + secretNames + `|auth|dsn|conn(ection)?[-_]?str(ing)?)$`)
+	secretName  = regexp.MustCompile(`(?i)` + secretNames)
+	secretField = regexp.MustCompile(`(?i)(` + secretNames + `|auth|dsn|conn(ection)?[-_]?str(ing)?)([-_]?header)?$`)
+	headerField = regexp.MustCompile(`(?i)headers?$`)
 	// The first group of these patterns precedes a secret.
-	requestQuery = regexp.MustCompile(`(\w "\w+://[^"?\s]*\?)(?:\\.|[^"\\])+`)
 	userInfo     = regexp.MustCompile(`(://)[^/?\s"]+@`)
-	secretValue  = regexp.MustCompile(`((?i:` + secretNames + `|[?&](?:key|sig))=|\bBearer )[^\s&;"]+`)
+	secretValues = []*regexp.Regexp{
+		regexp.MustCompile(`(?i)((?:` + secretNames + `|[?&](?:key|sig|auth|appid))=)[^\s&;"]+`),
+		regexp.MustCompile(`(?i)((?:` + secretNames + `)"\s*:\s*")(?:\\.|[^"\\])+`),
+		// A short word is not a token, as in "Bearer token expired".
+		regexp.MustCompile(`(\bBearer )(?:[\w.~+/-]{20}|[\w.~+/-]*\d)[^\s&;"]*`),
+	}
 )
 
-// RedactMessage removes the user and the query of a request, which a url.Error in err has added to the message.
+// RedactMessage removes the credentials of a request, which a url.Error in err has added to the message.
 func RedactMessage(message string, err error) string {
 	if hasRequest(err) {
-		return redactRequests(message)
+		return redactText(message)
 	}
 	return message
 }
@@ -40,23 +45,17 @@ func hasRequest(err error) (found bool) {
 	return found || slices.ContainsFunc(unwrap(err), hasRequest)
 }
 
-func redactRequests(text string) string {
-	return userInfo.ReplaceAllString(requestQuery.ReplaceAllString(text, "${1}"+redacted), "${1}"+redacted+"@")
-}
-
 func redactText(text string) string {
-	return secretValue.ReplaceAllString(redactRequests(text), "${1}"+redacted)
-}
-
-func redactQuery(address string) string {
-	if base, query, _ := strings.Cut(address, "?"); query != "" {
-		return base + "?" + redacted
+	for _, pattern := range secretValues {
+		text = pattern.ReplaceAllString(text, "${1}"+redacted)
 	}
-	return address
+	return userInfo.ReplaceAllString(text, "${1}"+redacted+"@")
 }
 
-func isCredential(name string) bool {
-	return transportField.MatchString(name) || secretField.MatchString(name)
+func isCredential(name string, value any) bool {
+	// Headers in a list or a text have no common layout, so one credential makes all of them secret.
+	_, isMap := value.(map[string]any)
+	return secretField.MatchString(name) || !isMap && headerField.MatchString(name) && secretName.MatchString(fmt.Sprint(value))
 }
 
 // redactField replaces the credentials in the JSON of a field, at any depth.
@@ -67,7 +66,7 @@ func redactField(name string, data []byte) ([]byte, error) {
 	if err := decoder.Decode(&value); err != nil {
 		return nil, err
 	}
-	changed, err := json.Marshal(redactValue(value, isCredential(name)))
+	changed, err := json.Marshal(redactValue(value, isCredential(name, value)))
 	if err == nil && !isRedacted(changed) {
 		return data, nil // a json.RawMessage keeps the order of its keys
 	}
@@ -89,7 +88,10 @@ func redactValue(value any, isSecret bool) any {
 		}
 	case map[string]any:
 		for name, field := range value {
-			value[name] = redactValue(field, isSecret || isCredential(name))
+			if query, isText := field.(string); isText && name == "RawQuery" { // of a url.URL
+				field = redactText("?" + query)[1:]
+			}
+			value[name] = redactValue(field, isSecret || isCredential(name, field))
 		}
 	}
 	return value

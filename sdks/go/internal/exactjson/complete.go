@@ -16,6 +16,17 @@ type completeness struct {
 	typedByReader bool // the reader knows the types, even of values in interfaces
 	neverRead     bool
 	protoJSON     bool // messages are written as ProtoJSON
+	exactTypes    bool // an interface may hold only untypedValues
+}
+
+// untypedValues are the types that the decoder puts into an interface.
+var untypedValues = []reflect.Type{
+	reflect.TypeFor[string](), reflect.TypeFor[bool](), reflect.TypeFor[stdjson.Number](), reflect.TypeFor[[]any](), reflect.TypeFor[map[string]any](),
+}
+
+// KeepsTypes reports whether the interfaces in v are read back with the same types. MarshalWithMessages must have accepted v.
+func KeepsTypes(v reflect.Value) bool {
+	return completeness{protoJSON: true, exactTypes: true}.check(v) == nil
 }
 
 func (c completeness) check(v reflect.Value) *pathError {
@@ -38,7 +49,8 @@ func (c completeness) check(v reflect.Value) *pathError {
 		if c.typedByReader && held.IsValid() && held.Type() == durationType {
 			return problemf("a query would compare a time.Duration as text; store and compare a number, such as milliseconds")
 		}
-		if !c.typedByReader && !c.neverRead && held.IsValid() && losesType(held.Type()) {
+		isInexact := c.exactTypes && held.IsValid() && !slices.Contains(untypedValues, v.Elem().Type())
+		if isInexact || !c.typedByReader && !c.neverRead && held.IsValid() && losesType(held.Type()) {
 			return problemf("a %v in an interface would be read back as another type; use a typed field", held.Type())
 		}
 		problem := c.check(v.Elem())

@@ -5,6 +5,8 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import io.callboard.sdk.support.RealNode;
 import io.callboard.sdk.testkit.TestNode;
+import io.grpc.Metadata;
+import java.net.http.HttpHeaders;
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
@@ -22,11 +24,17 @@ class WorkflowStepFailuresTest {
   static final class Refused extends Exception {
     private static final long serialVersionUID = 1L;
     Integer status = 401;
-    Map<String, List<String>> headers = Map.of("X-Own", List.of("hunter2"));
+    Map<String, List<String>> headers = Map.of("Retry-After", List.of("3"));
     String apiKey;
     Map<String, String> details;
     Runnable retry;
+    Payment paymentRequest;
+    HttpHeaders responseHeaders;
+    List<String> rawHeaders;
+    Metadata trailers;
   }
+
+  record Payment(String idempotencyKey, Object note) {}
 
   private static final WorkflowType<String, String> TRIP = WorkflowType.of("Trip", String.class, String.class);
   private static final StepOptions<String> ONCE = StepOptions.of(String.class).withRetry(RetryPolicy.DEFAULT.withAttempts(1));
@@ -55,8 +63,33 @@ class WorkflowStepFailuresTest {
   }
 
   @Test
-  void headersAreRedactedWithoutAWarning() {
-    assertEquals("401{X-Own=[REDACTED]}[]", handleRefusal(e -> e.getCause() instanceof Refused own ? own.status + "" + own.headers : e));
+  void ordinaryFieldsAndHeadersAreKeptWithoutAWarning() {
+    refused.paymentRequest = new Payment("k1", "Bearer token expired");
+    refused.responseHeaders = HttpHeaders.of(refused.headers, (name, value) -> true);
+    refused.headers = refused.responseHeaders.map();
+    refused.trailers = new Metadata();
+    refused.trailers.put(Metadata.Key.of("details-bin", Metadata.BINARY_BYTE_MARSHALLER), new byte[] {-1});
+    Function<Refused, Object> read = own -> List.of(own.status, own.paymentRequest, own.responseHeaders, own.headers.get("retry-after"), own.trailers);
+    assertEquals(read.apply(refused) + "[]", handleRefusal(e -> read.apply((Refused) e.getCause())));
+  }
+
+  @Test
+  void credentialsInHeadersAndRequestsAreRedactedWithAWarning() {
+    refused.headers = Map.of("Retry-After", List.of("3"), "Set-Cookie", List.of("a=hunter2"));
+    refused.paymentRequest = new Payment("k1", "{\"password\": \"hunter2\"}");
+    refused.rawHeaders = List.of("Authorization", "hunter2");
+    refused.trailers = new Metadata();
+    refused.trailers.put(Metadata.Key.of("x-api-key", Metadata.ASCII_STRING_MARSHALLER), "hunter2");
+    String seen = handleRefusal(e -> e.getCause() instanceof Refused own ? List.of(own.headers, own.paymentRequest, own.rawHeaders, own.trailers) : e);
+    assertTrue(seen.contains("Retry-After=[3]") && !seen.contains("hunter2"), seen);
+    assertTrue(seen.contains("Refused.headers, Refused.paymentRequest, Refused.rawHeaders, Refused.trailers"), seen);
+  }
+
+  @Test
+  void aValueThatLosesItsTypeIsNamed() {
+    refused.paymentRequest = new Payment("k1", Map.of("previous", new Payment("k0", null)));
+    String seen = handleRefusal(ActorError::getCause);
+    assertTrue(seen.contains("differs from the original in Refused.paymentRequest,"), seen);
   }
 
   @Test
@@ -66,7 +99,7 @@ class WorkflowStepFailuresTest {
     refused.retry = () -> {};
     String seen = handleRefusal(e -> e.getCause() instanceof Refused own ? own.apiKey + own.details : e);
     assertTrue(seen.startsWith("REDACTED{source=jdbc:postgresql://REDACTED@db/shop?password=REDACTED&ssl=true}"), seen);
-    assertTrue(seen.contains("ERROR_NOT_RESTORED, message=a stored exception lacks Refused.apiKey, Refused.details, Refused.retry"), seen);
+    assertTrue(seen.contains("ERROR_NOT_RESTORED, message=a stored exception differs from the original in Refused.apiKey, Refused.details, Refused.retry"), seen);
   }
 
   @Test

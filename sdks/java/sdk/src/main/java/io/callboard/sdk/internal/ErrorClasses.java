@@ -1,16 +1,12 @@
 package io.callboard.sdk.internal;
 
 import com.fasterxml.jackson.databind.JsonNode;
-import com.fasterxml.jackson.databind.node.BooleanNode;
-import com.fasterxml.jackson.databind.node.NullNode;
 import com.fasterxml.jackson.databind.node.ObjectNode;
 import io.callboard.sdk.ActorError;
 import io.callboard.sdk.CallException;
-import io.callboard.sdk.Codecs;
 import io.callboard.sdk.ErrorCode;
 import io.callboard.sdk.RetryAdvice;
 import io.callboard.sdk.internal.json.ExactJson;
-import io.grpc.Status;
 import java.io.IOException;
 import java.lang.reflect.Field;
 import java.lang.reflect.Method;
@@ -53,7 +49,7 @@ final class ErrorClasses {
         break;
       }
       for (Field field : fields(one.getClass())) {
-        add(root, (ObjectNode) description.get("fields"), field.getName(), () -> ErrorRedaction.redact(field.getName(), read(field, one)));
+        add(root, (ObjectNode) description.get("fields"), field.getName(), () -> ErrorFields.describe(field, one));
       }
       // Programs wrap an exception in an ActorError to keep its secrets inside the host.
       if (one instanceof CallException) {
@@ -86,19 +82,6 @@ final class ErrorClasses {
       description.putPOJO("call", new Call(error.code(), error.reason(), error.retry(), error.metadata()));
     }
     return description;
-  }
-
-  private static JsonNode read(Field field, Throwable thrown) throws IllegalAccessException {
-    field.setAccessible(true);
-    Object value = field.get(thrown);
-    if (value == null) {
-      return NullNode.getInstance();
-    } else if (isCauseField(field)) {
-      return BooleanNode.valueOf(value == thrown.getCause());
-    } else if (value instanceof Status status) {
-      return ExactJson.MAPPER.createObjectNode().put("code", status.getCode().value()).put("description", clip(status.getDescription()));
-    }
-    return JsonMessages.TREE.decode(Codecs.json(field.getGenericType()).encode(value));
   }
 
   /**
@@ -158,32 +141,11 @@ final class ErrorClasses {
         ? ErrorConstructors.create(type, message, plain != null ? plain : callOf(description))
         : ErrorConstructors.create(type, message, description);
     for (Field field : fields(type)) {
-      if (!restoreField(own, field, description.path("fields").get(field.getName()), cause) && !ErrorRedaction.isTransport(field.getName())) {
+      if (!ErrorFields.restore(own, field, description.path("fields").path(field.getName()), cause)) {
         missing.add(type.getSimpleName() + "." + field.getName());
       }
     }
     return cause == null || own.getCause() != null ? own : own.initCause(cause);
-  }
-
-  /** Returns whether the field has its original value. */
-  private static boolean restoreField(Throwable own, Field field, JsonNode value, Throwable cause) throws IllegalAccessException {
-    if (value == null || value.isNull()) {
-      return value != null;
-    }
-    try {
-      Object decoded = decode(field, value, cause);
-      field.setAccessible(true);
-      field.set(own, decoded);
-      return decoded != null && !ErrorRedaction.isRedacted(value);
-    } catch (RuntimeException e) {
-      LOG.log(System.Logger.Level.DEBUG, "cannot restore {0}: {1}", field, e);
-      return false;
-    }
-  }
-
-  /** For such a field, the journal stores only whether it refers to the cause. */
-  private static boolean isCauseField(Field field) {
-    return Throwable.class.isAssignableFrom(field.getType());
   }
 
   private static CallException callOf(JsonNode description) {
@@ -191,16 +153,7 @@ final class ErrorClasses {
     return new CallException(call.code(), call.reason(), "", call.retry(), Duration.ZERO, call.metadata(), List.of());
   }
 
-  private static Object decode(Field field, JsonNode value, Throwable cause) {
-    if (isCauseField(field)) {
-      return value.booleanValue() ? cause : null;
-    } else if (field.getType() == Status.class && value.has("code")) {
-      return Status.fromCodeValue(value.get("code").asInt()).withDescription(value.path("description").textValue()).withCause(cause);
-    }
-    return Codecs.json(field.getGenericType()).decode(JsonMessages.TREE.write(value));
-  }
-
-  private static String clip(String text) {
+  static String clip(String text) {
     return text == null ? null : text.substring(0, Math.min(text.length(), MESSAGE_LENGTH_MAX));
   }
 

@@ -46,8 +46,8 @@ final class ReplayNotices {
   }
 
   void errorNotRestored(String parts) {
-    String finding = "a stored exception lacks " + parts + ", because the journal holds only small JSON values and no credentials";
-    send("ERROR_NOT_RESTORED", finding + "; inspect the exception inside the step, or make such fields transient", false);
+    String finding = "a stored exception differs from the original in " + parts + ", because the journal holds only small JSON values and no credentials";
+    send("ERROR_NOT_RESTORED", finding + "; inspect the exception inside the step, give such fields concrete types, or make them transient", false);
   }
 
   /** Omits the exception's message, because callers can read warnings. */
