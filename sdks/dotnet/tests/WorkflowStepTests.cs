@@ -55,14 +55,47 @@ internal static class WorkflowStepTests
         Equal(true, caught.InnerExceptions[2] is ActorException { Reason: "DECLINED" });
     }
 
-    public static async Task AnExceptionLosesItsCredentials()
+    public static async Task AnExceptionKeepsOrdinaryUrlsRequestsAndHeaders()
     {
-        var caught = await CatchAsync(new ApiException("key", new("declined", new() { ["X-Session"] = "key" })) { Data = { ["db"] = "Host=a;Password=key" } });
-        Equal("declined", caught.Response.Code);
-        Equal("[redacted] [redacted] [redacted]", $"{caught.ApiKey} {caught.Response.Headers["X-Session"]} {caught.Data["db"]}");
+        var thrown = new ApiException("", new("declined", new() { ["Retry-After"] = "3" }))
+        {
+            Url = new("https://shop.example?to=ada@shop.example"),
+            PaymentRequest = "order 7",
+        };
+        var caught = await CatchAsync(thrown);
+        Equal((thrown.Url, "order 7", "3"), (caught.Url, caught.PaymentRequest, caught.Response.Headers["Retry-After"]));
     }
 
-    private static async Task<T> CatchAsync<T>(T thrown) where T : Exception
+    public static async Task AnExceptionLosesOnlyItsCredentialsAndWarns()
+    {
+        var thrown = new ApiException("key", new("declined", new() { ["X-Api-Key"] = "key" }))
+        {
+            Url = new("https://ada:key@shop.example/?sig=key&page=2"),
+            PaymentRequest = "Authorization: Basic key\n{\"id\":7,\"token\":\"key\"}",
+            Headers = [new("Cookie", "key"), new("Retry-After", "3")],
+            Data = { ["db"] = "Host=a;Password=key" },
+        };
+        var caught = await CatchAsync(thrown, "apiKey", "response", "Url", "Data");
+        Equal(("declined", "[redacted]", "[redacted]"), (caught.Response.Code, caught.ApiKey, caught.Response.Headers["X-Api-Key"]));
+        Equal("https://[redacted]@shop.example/?sig=[redacted]&page=2", caught.Url?.OriginalString);
+        Equal("Authorization: [redacted]\n{\"id\":7,\"token\":\"[redacted]\"}", caught.PaymentRequest);
+        Equal("[Cookie, [redacted]][Retry-After, 3]", string.Concat(caught.Headers));
+        Equal("Host=a;Password=[redacted]", caught.Data["db"]);
+    }
+
+    public static async Task AFieldThatJsonCannotRestoreWarns()
+    {
+        var thrown = new ApiException("", new("declined", new(StringComparer.OrdinalIgnoreCase)))
+        {
+            Model = typeof(Login),
+            Detail = 7,
+            PaymentRequest = new('x', 20_000),
+        };
+        var caught = await CatchAsync(new IOException("failed", thrown), "response", "Model", "Detail", "PaymentRequest");
+        Equal(true, caught.InnerException is ApiException { Response.Code: "declined", Model: null, PaymentRequest: null });
+    }
+
+    private static async Task<T> CatchAsync<T>(T thrown, params string[] lostFields) where T : Exception
     {
         ActorException? caught = null;
         await using var node = await StartAsync(async (wf, input) =>
@@ -71,6 +104,9 @@ internal static class WorkflowStepTests
             return input;
         });
         await Run(node).ResultAsync();
+        var warnings = (await Run(node).StatusAsync()).Warnings;
+        Equal(lostFields is [] ? "" : "ERROR_NOT_RESTORED", string.Concat(warnings.Select(it => it.Reason)));
+        Array.ForEach(lostFields, name => Contains($"ApiException.{name}", warnings[0].Message));
         return (T)caught!.InnerException!;
     }
 
@@ -86,5 +122,10 @@ internal static class WorkflowStepTests
     {
         public string ApiKey => apiKey;
         public Response Response => response;
+        public Uri? Url { get; init; }
+        public string? PaymentRequest { get; init; }
+        public List<KeyValuePair<string, string>> Headers { get; init; } = [];
+        public Type? Model { get; init; }
+        public object? Detail { get; init; }
     }
 }

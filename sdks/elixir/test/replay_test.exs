@@ -89,7 +89,13 @@ defmodule Callboard.ReplayTest do
     end
 
     def run(wf, "causes") do
-      response = %{code: "limit", headers: [{"x-session", "key"}], source: "db://ada:key@db"}
+      response = %{
+        headers: [{"retry-after", "3"}, {"x-api-key", "key"}, {~c"cookie", ~c"key"}],
+        source: "db://ada:key@db?pool=2&password=key",
+        uri: URI.parse("db://ada:key@db?key=key"),
+        raw: ~s(Authorization: Basic key\n{"id":"p1","token":"key"})
+      }
+
       declined = %Declined{amount: 7, body: String.duplicate("x", 20_000), response: response}
 
       for {name, reason} <- [term: {:bad_request, "no card"}, exception: declined] do
@@ -101,6 +107,12 @@ defmodule Callboard.ReplayTest do
       end
 
       :ok
+    end
+
+    def run(wf, %{"response" => response}) do
+      step!(wf, :pay, fn -> raise Declined, response: response end, retry: [attempts_max: 1])
+    rescue
+      error in Error -> error.cause.response
     end
 
     def run(wf, "checkpoint") do
@@ -223,10 +235,29 @@ defmodule Callboard.ReplayTest do
     assert_receive {:exception, %Declined{amount: 7, body: nil, response: response}}
 
     assert response == %{
-             code: "limit",
-             headers: [{"x-session", "[redacted]"}],
-             source: "[redacted]"
+             headers: [
+               {"retry-after", "3"},
+               {"x-api-key", "[redacted]"},
+               {~c"cookie", ~c"[redacted]"}
+             ],
+             source: "db://[redacted]@db?pool=2&password=[redacted]",
+             uri: URI.parse("db://[redacted]@db?key=[redacted]"),
+             raw: ~s(Authorization: [redacted]\n{"id":"p1","token":"[redacted]"})
            }
+
+    assert [%{"reason" => "ERROR_NOT_RESTORED", "message" => message}] = warnings(run)
+    assert message =~ "[:body, :response] of Callboard.ReplayTest.Declined"
+  end
+
+  test "a cause keeps ordinary URLs, requests and headers", %{run: run} do
+    response = %{
+      "url" => "https://shop.example?to=ada@shop.example",
+      "request" => %{"idempotency_key" => "p1", "term" => "monthly"},
+      "headers" => %{"retry-after" => "3"}
+    }
+
+    assert Run.run(run, %{response: response}) == {:ok, response}
+    assert warnings(run) == []
   end
 
   test "the next attempt receives the last checkpoint that fits", %{run: run} do

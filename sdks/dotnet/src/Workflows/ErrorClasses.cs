@@ -6,7 +6,9 @@ namespace Callboard;
 /// <summary>Stores the class, fields and causes of an application's exception, and creates an equal exception in a replay.</summary>
 internal static class ErrorClasses
 {
-    private const int BytesMax = 16 << 10;
+    /// <summary>The journal holds 16 KiB. The rest is for the names of lost fields, with up to 6 bytes for each character.</summary>
+    private const int BytesMax = 15 << 10;
+    private const int LostLengthMax = 160;
     private const int MessageLengthMax = 1024;
 
     /// <summary>How deeply inner exceptions can nest.</summary>
@@ -28,13 +30,20 @@ internal static class ErrorClasses
         {
             return error.InnerException is { } inner && OperationError(inner) == error ? Describe(inner) : null;
         }
-        return JsonSerializer.Serialize(Describe(error, depth: 0), Protocol.Options);
+        List<string> lost = [];
+        var description = Describe(error, depth: 0, lost);
+        return JsonSerializer.Serialize(description with { Lost = Truncate(string.Join(", ", lost.Distinct()), LostLengthMax) }, Protocol.Options);
     }
 
     /// <summary>Returns a subclass of ActorException itself. Any other exception becomes the inner exception of the plain error.</summary>
-    public static CallboardException Restore(Failure failure, string? text)
+    public static CallboardException Restore(Failure failure, string? text, Action<string> onLostFields)
     {
-        var own = string.IsNullOrEmpty(text) ? null : Try(() => Create(JsonSerializer.Deserialize<Description>(text, Protocol.Options)!, failure));
+        var description = string.IsNullOrEmpty(text) ? null : Try(() => JsonSerializer.Deserialize<Description>(text, Protocol.Options));
+        var own = description is null ? null : Try(() => Create(description, failure, onLostFields));
+        if (own is not null && description is { Lost: { Length: > 0 } lost })
+        {
+            onLostFields(lost);
+        }
         var error = failure.ToException(own);
         if (own is not null && own != error)
         {
@@ -43,10 +52,10 @@ internal static class ErrorClasses
         return error;
     }
 
-    private static Description Describe(Exception error, int depth)
+    private static Description Describe(Exception error, int depth, List<string> lost)
     {
         var message = PlainMessage?.GetValue(error) as string ?? error.Message;
-        var description = new Description(error.GetType().FullName, message[..Math.Min(message.Length, MessageLengthMax)])
+        var description = new Description(error.GetType().FullName, Truncate(message, MessageLengthMax))
         {
             Assembly = error.GetType().Assembly.GetName().Name,
             HResult = error.HResult,
@@ -54,22 +63,22 @@ internal static class ErrorClasses
         };
         foreach (var field in Fields(error.GetType()))
         {
-            if (Encode(field.Name, field.GetValue(error), field.FieldType) is { } json)
+            if (field.GetValue(error) is { } value && !StoreField(description, field, value) && IsApplicationClass(field.DeclaringType!))
             {
-                description.AddIfItFits(description.Fields, field.Name, json);
+                lost.Add($"{error.GetType().Name}.{NameOf(field)}");
             }
         }
         foreach (var key in error.Data.Keys.OfType<string>())
         {
-            if (error.Data[key] is { } value && value.GetType() is { Namespace: nameof(System) } type && Encode(key, value, type) is { } json)
+            if (error.Data[key] is { } value && !StoreData(description, key, value))
             {
-                description.AddIfItFits(description.Data, key, new(type.ToString(), json));
+                lost.Add($"{error.GetType().Name}.Data");
             }
         }
         var causes = (error as AggregateException)?.InnerExceptions.ToArray() ?? (error.InnerException is { } inner ? [inner] : []);
         foreach (var cause in depth < DepthMax ? causes : [])
         {
-            description.Causes.Add(Describe(cause, depth + 1));
+            description.Causes.Add(Describe(cause, depth + 1, lost));
             if (!description.Fits())
             {
                 description.Causes.RemoveAt(description.Causes.Count - 1);
@@ -79,13 +88,26 @@ internal static class ErrorClasses
         return description;
     }
 
-    private static Exception? Create(Description description, Failure? failure)
+    /// <summary>Returns whether the value is stored unchanged. A field of the type <c>object</c> is read as a JsonElement.</summary>
+    private static bool StoreField(Description description, FieldInfo field, object value) =>
+        Encode(NameOf(field), value, field.FieldType) is { } json && description.AddIfItFits(description.Fields, field.Name, json)
+        && IsExact(json, value, field.FieldType) && (field.FieldType != typeof(object) || value is JsonElement);
+
+    private static bool StoreData(Description description, string key, object value) =>
+        value.GetType() is { Namespace: nameof(System) } type && Encode(key, value, type) is { } json
+        && description.AddIfItFits(description.Data, key, new(type.ToString(), json)) && IsExact(json, value, type);
+
+    /// <summary>The rules for state also notice the loss of a comparer, as in a dictionary of headers that ignores case.</summary>
+    private static bool IsExact(JsonElement json, object value, Type type) =>
+        Try(() => JsonElement.DeepEquals(json, JsonCodec.Write(value, type, "field", isState: true)));
+
+    private static Exception? Create(Description description, Failure? failure, Action<string> onLostFields)
     {
         if (FindClass(description) is not { } type || type == typeof(CallboardException))
         {
             return null;
         }
-        var causes = description.Causes.Select(CreateCause).OfType<Exception>().ToArray();
+        var causes = description.Causes.Select(cause => CreateCause(cause, onLostFields)).OfType<Exception>().ToArray();
         // Only the constructor of a base class runs, because the arguments of the others are unknown.
         var error = (Exception)RuntimeHelpers.GetUninitializedObject(type);
         _ = error switch
@@ -97,7 +119,15 @@ internal static class ErrorClasses
         error.HResult = description.HResult;
         foreach (var field in Fields(type).Where(it => description.Fields.ContainsKey(it.Name)))
         {
-            field.SetValue(error, JsonCodec.Read(description.Fields[field.Name], field.FieldType, field.Name));
+            try
+            {
+                field.SetValue(error, JsonCodec.Read(description.Fields[field.Name], field.FieldType, field.Name));
+            }
+            catch (JsonException)
+            {
+                // A deploy has changed the field's type.
+                onLostFields($"{type.Name}.{NameOf(field)}");
+            }
         }
         foreach (var (key, entry) in description.Data)
         {
@@ -116,9 +146,9 @@ internal static class ErrorClasses
                 ?? In(Assembly.Load(new AssemblyName { Name = description.Assembly }));
     }
 
-    private static Exception? CreateCause(Description description)
+    private static Exception? CreateCause(Description description, Action<string> onLostFields)
     {
-        var own = Try(() => Create(description, description.Failure));
+        var own = Try(() => Create(description, description.Failure, onLostFields));
         return description.Failure?.ToException(own) ?? own;
     }
 
@@ -145,11 +175,19 @@ internal static class ErrorClasses
 
     private static IEnumerable<FieldInfo> Fields(Type type) => BaseClasses.Contains(type) ? [] : type.GetFields(OwnMembers).Concat(Fields(type.BaseType!));
 
+    /// <summary>Returns the name of the property or the parameter for a field that the compiler has generated.</summary>
+    private static string NameOf(FieldInfo field) => field.Name.TrimStart('<').Split('>')[0];
+
+    private static bool IsApplicationClass(Type type) => type.Namespace?.Split('.')[0] is not ("System" or "Microsoft");
+
+    private static string Truncate(string text, int lengthMax) => text[..Math.Min(text.Length, lengthMax)];
+
     private sealed record DataEntry(string Class, JsonElement Value);
 
     private sealed record Description(string? DotnetClass, string Message)
     {
         public string? Assembly { get; init; }
+        public string? Lost { get; init; }
         public int HResult { get; init; }
         public Failure? Failure { get; init; }
         public Dictionary<string, JsonElement> Fields { get; init; } = [];
@@ -158,13 +196,14 @@ internal static class ErrorClasses
 
         public bool Fits() => Protocol.Encode(this).Length <= BytesMax;
 
-        public void AddIfItFits<T>(Dictionary<string, T> entries, string name, T value)
+        public bool AddIfItFits<T>(Dictionary<string, T> entries, string name, T value)
         {
             entries[name] = value;
             if (!Fits())
             {
                 entries.Remove(name);
             }
+            return entries.ContainsKey(name);
         }
     }
 }

@@ -67,7 +67,9 @@ internal sealed class Execution(Turn turn, Callbacks callbacks, Action<string, E
             var response = await Requests.ExchangeAsync(operation);
             if (response.Error is { } failure)
             {
-                throw response.IsInvalid ? new InvalidOperationException(failure.Message) : ErrorClasses.Restore(failure, response.ErrorClass);
+                throw response.IsInvalid
+                    ? new InvalidOperationException(failure.Message)
+                    : ErrorClasses.Restore(failure, response.ErrorClass, fields => Requests.Guard.OnLostFields(operation.Name, fields));
             }
             if (response.Undo is not { } order)
             {

@@ -13,6 +13,7 @@ internal sealed class ReplayGuard(RequestChannel requests, Action<string, Except
     private const string OuterHandle = "OUTER_HANDLE";
     private const string UnreadException = "UNREAD_EXCEPTION";
     private const string ArgumentsChanged = "ARGUMENTS_CHANGED";
+    private const string ErrorNotRestored = "ERROR_NOT_RESTORED";
     private const string ThreadPoolWaits = "I/O or of the thread pool (such as Task.Run, Task.WhenEach, ReadAllAsync, RunContinuationsAsynchronously "
         + "or ConfigureAwait(false))";
     private const string TimerClass = "TimerQueue";
@@ -75,6 +76,10 @@ internal sealed class ReplayGuard(RequestChannel requests, Action<string, Except
 
     public void OnChangedArgument(string step) => Warn(ArgumentsChanged, () =>
         $"The argument of the step {step} cannot be copied, and has changed while the step ran. A replay skips the step, so return the new value instead.");
+
+    public void OnLostFields(string operation, string fields) => Warn(ErrorNotRestored, () =>
+        $"The error of the operation {operation} has lost data in {fields}. The journal omits credentials, large values, and values that JSON "
+        + "cannot restore exactly. Inspect the exception inside the step, or give such fields plain data types.");
 
     /// <summary>Callers see warnings, so only the log has the exception's message.</summary>
     public void OnUnreadException(Exception error) => Warn(UnreadException, () =>

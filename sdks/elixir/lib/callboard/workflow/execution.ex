@@ -23,7 +23,9 @@ defmodule Callboard.Workflow.Execution do
         raise ArgumentError, message
 
       %{"error" => error} = response ->
-        raise %{Error.from_proxy(error) | cause: Cause.load(response["error_class"])}
+        {cause, lost} = Cause.load(response["error_class"])
+        if lost, do: warn_of_loss(wf, fields[:name], lost)
+        raise %{Error.from_proxy(error) | cause: cause}
 
       response ->
         response
@@ -63,6 +65,14 @@ defmodule Callboard.Workflow.Execution do
         Process.exit(self(), :kill)
         Process.sleep(:infinity)
     end
+  end
+
+  defp warn_of_loss(wf, operation, lost) do
+    message =
+      "the error of #{inspect(operation)} has lost data in #{lost}, because the journal omits " <>
+        "credentials, functions, processes and large values; inspect the error inside the step"
+
+    call(wf, {:warn, "ERROR_NOT_RESTORED", message})
   end
 
   defp name({:begin, %{fields: %{name: name}}}), do: name

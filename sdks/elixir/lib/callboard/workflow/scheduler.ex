@@ -117,6 +117,9 @@ defmodule Callboard.Workflow.Scheduler do
   defp call({:notify, fields}, from, state),
     do: state |> post(%{fields: fields}) |> reply(from, :ok)
 
+  defp call({:warn, reason, message}, from, state),
+    do: state |> warn([{reason, message}]) |> reply(from, :ok)
+
   defp call({:async, fun}, {parent, _tag} = from, state) do
     {pid, state} = add_branch(state, fun, parent)
     reply(state, from, pid)
