@@ -218,6 +218,7 @@ impl Host {
     }
 
     /// Stops accepting turns, waits up to the drain timeout for the running turns and steps, and disconnects.
+    /// Uninterruptible steps have no time limit.
     pub async fn drain(&self) {
         self.cluster.drain();
         self.stopped.cancelled().await;

@@ -75,6 +75,7 @@ impl<T: Send + 'static> Launcher<T> {
         let span = Span::current();
         Arc::new(move |execution, order| {
             let (context, attempt) = self.register(execution, order, Arc::default());
+            context.0.attempt.hold_drain();
             let work = context.run(self.codec, call(&create, attempt)).instrument(span.clone());
             // The first poll inherits the turn's OpenTelemetry context. The body then moves to a task of its own.
             spawn_on_drop(work).now_or_never();

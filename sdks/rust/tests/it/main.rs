@@ -4,6 +4,7 @@
 
 mod actors;
 mod calls;
+mod drains;
 mod link;
 mod logs;
 mod queries;

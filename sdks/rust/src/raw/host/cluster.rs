@@ -93,6 +93,13 @@ impl Cluster {
         let deadline = async {
             self.stopping.cancelled().await;
             sleep(self.config.options.drain_timeout).await;
+            let updates = &self.config.updates;
+            if !updates.uninterruptible.is_empty() {
+                tracing::warn!("drain timed out; waiting for uninterruptible steps to end");
+            }
+            updates.drain_timed_out.cancel();
+            updates.uninterruptible.close();
+            updates.uninterruptible.wait().await;
         };
         tokio::select! {
             () = self.drained() => {}

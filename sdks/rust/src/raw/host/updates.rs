@@ -12,7 +12,7 @@ use tokio::{
     sync::{oneshot, watch},
     time::timeout,
 };
-use tokio_util::task::TaskTracker;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{executor::Link, protocol::MINOR_ATTEMPTS};
 
@@ -25,6 +25,9 @@ const LATE_RESULT_TIMEOUT: Duration = Duration::from_secs(8);
 pub(super) struct Updates {
     /// The executions and attempts for which a draining host keeps its sessions.
     pub(super) work: TaskTracker,
+    /// The attempts for which the host keeps its sessions even after the drain timeout.
+    pub(super) uninterruptible: TaskTracker,
+    pub(super) drain_timed_out: CancellationToken,
     /// Changes when a session has registered.
     pub(super) registrations: watch::Sender<()>,
     state: Mutex<State>,

@@ -21,6 +21,8 @@ pub(super) const UPDATE_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) const UNREACHABLE_TIMEOUT: Duration = Duration::from_hours(1);
 /// How long a draining host waits for a body that was aborted.
 const ABORTED_DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a draining host tries to report an uninterruptible body that has ended.
+const LAST_REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the report of a failure waits until the last checkpoint is confirmed.
 const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(2);
 const CHECKPOINT_BYTES_MAX: u32 = 16 << 10;
@@ -97,6 +99,7 @@ impl TurnHandle {
         let reported = attempt.clone();
         link.session_runtime.spawn(async move {
             let _abort = abort;
+            let _forget = reported.0.forgotten.drop_guard_ref();
             reported.0.forgotten.run_until_cancelled(reported.send_updates(work)).await;
         });
         attempt
@@ -137,6 +140,23 @@ impl RunningAttempt {
                 timeout(CHECKPOINT_TIMEOUT, progress.wait_for(|it| it.checkpoint.is_none())).await,
             );
         }
+    }
+
+    /// Makes a drain wait until the body has ended, so that its undo cannot run before its effect.
+    pub(crate) fn hold_drain(&self) {
+        let link = &self.0.turn.0.run.link;
+        let updates = Arc::clone(&link.updates);
+        let tokens = [updates.work.token(), updates.uninterruptible.token()];
+        let attempt = self.clone();
+        let hold = async move {
+            let _tokens = tokens;
+            if updates.drain_timed_out.run_until_cancelled(attempt.ended()).await.is_none() {
+                attempt.stop();
+                attempt.ended().await;
+            }
+            sleep(LAST_REPORT_TIMEOUT).await;
+        };
+        link.session_runtime.spawn(self.0.forgotten.clone().run_until_cancelled_owned(hold));
     }
 
     /// Asks the body to abort.
