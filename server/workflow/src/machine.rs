@@ -60,7 +60,7 @@ use self::{
 };
 use crate::{
     context::{Context, Count},
-    journal::{Entry, Event},
+    journal::{Entry, Event, Kind},
     message::{Message, RetryOptions, Waiter},
     state::{Blocked, RunState, Status},
     value::{Metadata, Value, digest},
@@ -415,7 +415,7 @@ impl Run {
             }
             End::Returned(value) => {
                 state.result = Some(value);
-                lifecycle::check_awaited(cx, state);
+                lifecycle::check_awaited(cx, state, &[Kind::Step, Kind::Child]);
                 return lifecycle::finish(cx, state, Status::Completed);
             }
             End::Failed if state.cancelled => {

@@ -41,7 +41,7 @@ impl LastRequest {
             })) => Some(Failure::from(error).with_trace(stack_trace).with_class(error_class)),
             _ if state.error.is_some() => None,
             Some(Request::Restart(input)) => {
-                lifecycle::check_awaited(cx, state);
+                lifecycle::check_awaited(cx, state, &[Kind::Step]);
                 state.waiting.stop(cx, Stop::Abandoned, |it| it.kind != Kind::Child);
                 return Some(End::restart(Value(input)));
             }

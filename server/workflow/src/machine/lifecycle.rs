@@ -240,14 +240,13 @@ pub(super) fn terminate(cx: &mut Context<'_>, state: &mut RunState, reason: &str
     finish(cx, state, Status::Terminated);
 }
 
-/// Warns of a step that the end of the function stops, although the function has not cancelled it.
-pub(super) fn check_awaited(cx: &mut Context<'_>, state: &mut RunState) {
-    let unfinished = state.waiting.iter().find(|it| it.kind == Kind::Step && it.stop.is_none());
-    let Some(step) = unfinished else { return };
+/// Warns of an operation of these kinds that the end of the function stops, although the function has not cancelled it.
+pub(super) fn check_awaited(cx: &mut Context<'_>, state: &mut RunState, kinds: &[Kind]) {
+    let unfinished = state.waiting.iter().find(|it| kinds.contains(&it.kind) && it.stop.is_none());
+    let Some(Pending { kind, name, .. }) = unfinished else { return };
     let text = format!(
-        "the function has ended before the step {:?}, which was therefore stopped, with or without its effect. Wait for the \
-         step, or stop it with the workflow's `race`",
-        step.name
+        "the function has ended before the {kind} {name:?}, which was therefore stopped, with or without its effect. Wait \
+         for it, or stop it with the workflow's `race`"
     );
     warn(cx, state, "STEP_NOT_AWAITED", text);
 }

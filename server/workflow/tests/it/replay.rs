@@ -1,8 +1,11 @@
 //! The order of a replay, races, and suspension.
 
-use callboard_proto::host::v1::{
-    SignalOperation, WorkflowFinish, workflow_finish, workflow_request::Request,
-    workflow_response::Response,
+use callboard_proto::{
+    host::v1::{
+        CallOperation, SignalOperation, WorkflowFinish, workflow_finish, workflow_request::Request,
+        workflow_response::Response,
+    },
+    types::v1::ActorId,
 };
 
 use crate::fixture::{Fixture, report, signal, step, value};
@@ -272,4 +275,16 @@ fn a_signal_reaches_an_execution_that_has_long_been_idle() {
     flow.answer_idle_check();
     flow.wait(40_000);
     assert_eq!(flow.send("go", "1"), [value("go", "1")]);
+}
+
+#[test]
+fn a_function_that_returns_before_a_step_or_a_child_gets_a_warning() {
+    let target = Some(ActorId { r#type: "Other".into(), ..Default::default() });
+    let child = Request::Child(CallOperation { target, ..Default::default() });
+    for (request, warnings) in [(step(), 1), (child, 1), (signal("go"), 0)] {
+        let mut flow = Fixture::start();
+        flow.request("a", request);
+        flow.apply(|run, cx| run.on_result(cx, Ok(Default::default()), String::new()));
+        assert_eq!(flow.run.state().warnings.len(), warnings);
+    }
 }
