@@ -302,6 +302,7 @@ func (x *execution) exchange(t *branches.Thread, o *operation) error {
 	x.requests.checkLosers(o)
 	x.requests.checkHandle(o)
 	if o.request.GetFinish() != nil || o.request.GetRestart() != nil {
+		x.requests.Settled() // the node must learn of cancelled operations first
 		x.unread.report(x)
 	}
 	err := x.requests.send(o.request, func(response *hostv1.WorkflowResponse) { x.onResponse(o, response) })

@@ -21,6 +21,7 @@ from programs import (
     parallel,
     race,
     scope,
+    shielded,
     signal,
     sleep,
     status,
@@ -108,6 +109,17 @@ def test_a_race_stops_its_loser_on_a_draining_host(app, key, monkeypatch):
     assert run.result()[0]["winner"] == "stop"
     draining.wait(TIMEOUT)
     assert run.names() == ["r/work/a"]
+
+
+@pytest.mark.parametrize("ending", [[], [fail("NO")]], ids=["return", "failure"])
+@pytest.mark.parametrize("work", [sleep("a", DAY), step("a", until="never")], ids=["sleep", "step"])
+def test_the_loser_of_a_race_cleans_up_before_the_run_ends(app, work, ending):
+    loser = [catch(work), shielded(step("unlock", ms=200))]
+    run = app.start(race("r", work=loser, stop=[signal("stop")]), *ending)
+    run.waits("r/work/a").signal("stop")
+    run.reaches("failed" if ending else "completed")
+    # Rust drops a loser, so that it runs no further code.
+    assert run.names("ended") == ([] if app.language == "rust" else ["r/work/unlock"])
 
 
 def test_an_undo_waits_for_a_step_that_ignores_its_stop(app):

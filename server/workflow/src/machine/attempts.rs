@@ -17,6 +17,8 @@ use crate::{
 
 /// How long a cancelled step has to end before its operation does, in milliseconds.
 const CANCEL_GRACE_MS: u32 = 5_000;
+/// The same if only that step delays the end of the run.
+const LAST_GRACE_MS: u32 = 500;
 /// How long the node waits for a report after the grace period, in milliseconds.
 const REPORT_WAIT_MS: u64 = 2_000;
 /// An attempt that takes longer than this is saved, so that the run's state shows it. In milliseconds.
@@ -144,10 +146,13 @@ impl Attempts {
         cx: &mut Context<'_>,
         host: &mut HostLink,
         state: &mut RunState,
+        delays_result: bool,
     ) -> bool {
         for pending in state.waiting.iter().filter(|it| it.stop.is_some()) {
             if let Some(attempt) = self.own.get_mut(&pending.name) {
-                attempt.stop(cx, host, CANCEL_GRACE_MS);
+                // If the host sends no updates, only the grace period delays the step's undo.
+                let is_brief = delays_result && (pending.execution > 0 || !pending.undo);
+                attempt.stop(cx, host, if is_brief { LAST_GRACE_MS } else { CANCEL_GRACE_MS });
             }
         }
         let mut overdue = Vec::new();

@@ -329,7 +329,8 @@ impl Execution {
         {
             self.sync(cx, state);
         }
-        if !self.starter.attempts.enforce(cx, &mut self.host, state) {
+        let delays_result = self.last_request.is_some();
+        if !self.starter.attempts.enforce(cx, &mut self.host, state, delays_result) {
             return Some(End::Yielded);
         }
         self.divergence.report(cx, state, &self.history);
@@ -409,6 +410,7 @@ impl Execution {
     /// Takes one step beyond the journal. Returns false if none is due.
     fn start_next(&mut self, cx: &mut Context<'_>, state: &mut RunState) -> bool {
         let has_continued = self.host.has_reacted()
+            || self.last_request.is_some()
             || self.tentative.is_urgent() && self.host.await_reaction(cx)
             || self.tentative.is_overdue(cx.now.tick);
         if self.history.order.is_open()
@@ -420,8 +422,9 @@ impl Execution {
             self.tentative.add_winner(request.name, winner, self.history.position(), cx.now.tick);
         } else if has_continued && self.confirm(cx, state) {
             self.has_progressed = true;
-        } else if let Some(last) = self.last_request.take() {
-            self.confirm(cx, state);
+        } else if let Some(last) = self.last_request.take_if(|_| {
+            !LastRequest::awaits_losers(cx, state, (&self.history, &mut self.host, &self.pacing))
+        }) {
             self.status.store(cx, state);
             self.end =
                 last.apply(cx, state, (&self.history, &mut self.host, &mut self.compensation));

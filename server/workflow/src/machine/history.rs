@@ -334,6 +334,11 @@ impl History {
         }
     }
 
+    /// Returns true if the operation is in a losing branch of any race.
+    pub(super) fn is_loser(&self, name: &str) -> bool {
+        self.has_lost(name, 0, |_| true)
+    }
+
     /// Returns true if the operation is in a losing branch of a race whose name is longer than `outer_bytes`.
     fn has_lost(&self, name: &str, outer_bytes: usize, counts: impl Fn(Rank) -> bool) -> bool {
         name.match_indices('/').filter(|(at, _)| *at > outer_bytes).any(|(at, _)| {

@@ -10,11 +10,12 @@ use super::{
     history::History,
     host::HostLink,
     lifecycle,
+    pacing::Pacing,
 };
 use crate::{
     context::Context,
     journal::Kind,
-    pending::Stop,
+    pending::{Pending, Stop},
     state::RunState,
     value::{Failure, Value},
 };
@@ -24,6 +25,26 @@ use crate::{
 pub(super) struct LastRequest(pub(super) WorkflowRequest);
 
 impl LastRequest {
+    /// Returns true while the losers of races may still clean up with shielded operations. Stopped calls and children do
+    /// not count, because they can take any time to end.
+    pub(super) fn awaits_losers(
+        cx: &mut Context<'_>,
+        state: &RunState,
+        (history, host, pacing): (&History, &mut HostLink, &Pacing),
+    ) -> bool {
+        if state.error.is_some() {
+            return false;
+        }
+        let is_awaited = |it: &Pending| match it.kind {
+            Kind::Step => true,
+            Kind::Call => it.stop.is_none(),
+            _ => false,
+        };
+        state.waiting.iter().any(|it| is_awaited(it) && history.is_loser(&it.name))
+            || history.peek().is_some_and(|(_, next)| history.is_loser(&next.name))
+            || pacing.follows_loser() && !host.await_reaction(cx)
+    }
+
     /// Lets the host end its turn, or begins the compensation. For a restart, returns the end of the execution instead.
     pub(super) fn apply(
         self,

@@ -13,6 +13,8 @@ pub(super) struct Pacing {
     follows_signal: bool,
     /// When its operation ended.
     ended_at: i64,
+    /// The time of the last outcome that has woken the loser of a race, until a later step has ended.
+    loser_woken_at: Option<i64>,
 }
 
 impl Pacing {
@@ -43,6 +45,11 @@ impl Pacing {
         next.is_some_and(|(_, next)| next.since < self.ended_at || history.waiters() > 1)
     }
 
+    /// Returns true if the loser of a race may be about to request its clean-up.
+    pub(super) fn follows_loser(&self) -> bool {
+        self.loser_woken_at.is_some()
+    }
+
     /// Sends the next outcome to the function. Returns false if there is none.
     pub(super) fn release(
         &mut self,
@@ -54,6 +61,10 @@ impl Pacing {
         let Some((index, outcome)) = history.release() else { return false };
         if is_ordered {
             self.ended_at = outcome.at;
+        }
+        self.loser_woken_at.take_if(|at| outcome.kind == Some(Kind::Step) && *at < outcome.since);
+        if history.is_loser(&outcome.name) {
+            self.loser_woken_at = Some(outcome.at);
         }
         self.follows_signal = outcome.has_received_signal();
         self.follows_wait = outcome.kind.is_some_and(Kind::is_wait);
