@@ -122,6 +122,15 @@ def test_the_loser_of_a_race_cleans_up_before_the_run_ends(app, work, ending):
     assert run.names("ended") == ([] if app.language == "rust" else ["r/work/unlock"])
 
 
+def test_a_branch_cleans_up_after_a_cancellation(app):
+    work = [catch(step("a", until="never")), shielded(step("unlock", ms=200))]
+    run = app.start(race("r", work=work, stop=[signal("stop")]))
+    run.logs("r/work/a").waits("r/stop/stop").call("cancel")
+    run.reaches("cancelled")
+    # Rust may drop the branch first.
+    assert app.language == "rust" or run.names("ended") == ["r/work/unlock"]
+
+
 def test_an_undo_waits_for_a_step_that_ignores_its_stop(app):
     run = app.start(parallel([step("a", ms=8000, value=1, undo={})], [signal("go"), fail("NO")]))
     run.logs("a").signal("go")

@@ -53,8 +53,7 @@ class Program:
         name = self.name()
         work = self.step(may_fail=False)
         work.pop("limit", None)
-        # A cancelled run returns its permit without waiting for the step.
-        self.limited[work["name"]] = None if self.is_cancelled else "run"
+        self.limited[work["name"]] = "run"
         permit = limit(name, f"run-{self.group}", concurrency=LIMITS["run"])
         return [permit, work, op("release", name)]
 
@@ -85,7 +84,7 @@ class Program:
             case "first":
                 # Some languages cannot cancel the losers, so no later wait uses this signal.
                 other = self.step(may_fail=False) if self.chance(0.5) else self.sleep()
-                self.native_rivals.add(other["name"])
+                self.native_rivals.update([name, other["name"]])
                 made = first([self.wait(name)], [note(self.name(), other)])
             case _:
                 made = op("scope", name, do=self.sequence(topic, depth - 1))

@@ -359,3 +359,10 @@ def test_a_fork_names_the_steps_that_have_no_outcome(app, key):
         forks = [app.run().call("fork", {"from": run.id, "before": it}) for it in "ab"]
         assert [it["repeats"] for it in forks] == [["a", "b"], ["b"]]
         run.call("terminate")
+
+
+def test_a_clean_up_that_sleeps_past_the_end_of_the_run_gets_a_warning(app):
+    loser = [catch(signal("never")), shielded(sleep("pause", DAY))]
+    run = app.start(race("r", work=loser, quick=[step("a")]))
+    [warning] = run.reaches("completed")["warnings"]
+    assert "r/work/pause" in warning["message"]

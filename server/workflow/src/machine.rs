@@ -35,6 +35,7 @@ mod setbacks;
 mod signals;
 mod starter;
 pub(crate) mod stragglers;
+mod stuck;
 mod tentative;
 mod turn_result;
 mod undo_stack;

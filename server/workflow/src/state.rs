@@ -171,6 +171,9 @@ pub struct RunState {
     /// True if an execution was suspended while one of its threads had work to do.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) has_slow_threads: bool,
+    /// True if the function has neither ended nor made a request after the cancellation.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) is_stuck: bool,
     /// What a retry of the failed run would do. Format 1 lacks it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) repair: Option<Box<Repair>>,

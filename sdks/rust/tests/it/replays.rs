@@ -315,7 +315,8 @@ async fn a_signal_starts_a_run_whose_custom_status_can_be_watched() {
 #[tokio::test]
 async fn a_foreign_event_next_to_an_unordered_step_only_causes_a_warning() {
     async fn flow(wf: Workflow<'_>, (): ()) -> ActionResult<u32> {
-        let (started, finish) = (Arc::new(Notify::new()), Notify::new());
+        let started = Arc::new(Notify::new());
+        let finish = Notify::new();
         let step = wf.step("work", |_| {
             started.notify_one();
             finish.notified().map(Ok)

@@ -17,7 +17,7 @@ use super::{
     history::History,
     host::HostLink,
     idle::{self, Divergence},
-    last_request::LastRequest,
+    last_request::{LastRequest, warn_of_clean_up},
     lifecycle, matching,
     pacing::Pacing,
     permits::{self, HoldAndWait},
@@ -25,6 +25,7 @@ use super::{
     request::{self, has_capacity, identify, is_journal_full},
     routing::{Route, route},
     starter::Starter,
+    stuck::{self, KeptRequest},
     tentative::Tentative,
     updates::Unclaimed,
     waits,
@@ -61,6 +62,7 @@ pub(super) struct Execution {
     tentative: Tentative,
     compensation: Compensation,
     last_request: Option<LastRequest>,
+    kept_request: KeptRequest,
     divergence: Divergence,
     hold_and_wait: HoldAndWait,
     /// The end that is due. Running steps finish first, because they would be repeated otherwise.
@@ -183,6 +185,7 @@ impl Execution {
                 self.has_returned = true;
                 self.last_request = Some(LastRequest(asked.request));
             }
+            _ if self.kept_request.has_name(name) => self.compensation.wait(index, false),
             _ => {
                 self.host.on_operation();
                 self.on_operation(cx, state, asked);
@@ -235,6 +238,9 @@ impl Execution {
     }
 
     fn on_refused(&mut self, cx: &mut Context<'_>, state: &mut RunState, asked: Asked, stop: Stop) {
+        if asked.request.shielded {
+            warn_of_clean_up(cx, state, &asked.request.name);
+        }
         // A branch that ignores these errors would keep the host and the node busy, so it gets no response.
         if !self.compensation.count_refusal() {
             let Asked { request, .. } = &asked;
@@ -329,7 +335,7 @@ impl Execution {
         {
             self.sync(cx, state);
         }
-        let delays_result = self.last_request.is_some();
+        let delays_result = self.last_request.is_some() && !state.cancelled;
         if !self.starter.attempts.enforce(cx, &mut self.host, state, delays_result) {
             return Some(End::Yielded);
         }
@@ -360,6 +366,7 @@ impl Execution {
     }
 
     fn advance_once(&mut self, cx: &mut Context<'_>, state: &mut RunState) -> bool {
+        self.kept_request.keep_if_due(state, &mut self.history, &mut self.compensation);
         let receiver = waits::next_receiver(&mut state.waiting, &self.history.signals);
         let receiver = receiver.filter(|_| !self.has_returned);
         let is_held = !self.has_returned
@@ -423,7 +430,7 @@ impl Execution {
         } else if has_continued && self.confirm(cx, state) {
             self.has_progressed = true;
         } else if let Some(last) = self.last_request.take_if(|_| {
-            !LastRequest::awaits_losers(cx, state, (&self.history, &mut self.host, &self.pacing))
+            !LastRequest::awaits_clean_up(cx, state, (&self.history, &mut self.host, &self.pacing))
         }) {
             self.status.store(cx, state);
             self.end =
@@ -463,7 +470,7 @@ impl Execution {
         }
         match foreign::confirm(cx, state, &mut self.host, is_waiting) {
             Ok(true) => {}
-            other => return other.err(),
+            other => return other.err().map(|end| stuck::review(cx, state, &self.history, end)),
         }
         if !self.is_dry_run && self.hold_and_wait.check(cx, state, &mut self.history) {
             return None;

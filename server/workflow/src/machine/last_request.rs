@@ -20,29 +20,35 @@ use crate::{
     value::{Failure, Value},
 };
 
+/// How long a stopped branch has to request its clean-up, in milliseconds.
+const REACTION_WAIT_MS: u64 = 5_000;
+
 /// It waits until the replay is complete.
 #[derive(Debug)]
 pub(super) struct LastRequest(pub(super) WorkflowRequest);
 
 impl LastRequest {
-    /// Returns true while the losers of races may still clean up with shielded operations. Stopped calls and children do
-    /// not count, because they can take any time to end.
-    pub(super) fn awaits_losers(
+    /// Returns true while the branches that a race or a cancellation has stopped may still clean up with shielded operations.
+    /// Sleeps, signals, children and stopped calls do not count, because they could keep the run from ever ending.
+    pub(super) fn awaits_clean_up(
         cx: &mut Context<'_>,
         state: &RunState,
         (history, host, pacing): (&History, &mut HostLink, &Pacing),
     ) -> bool {
-        if state.error.is_some() {
+        if state.failed_from.is_some() {
             return false;
         }
+        let is_stopped = |name: &str| state.cancelled || history.is_loser(name);
         let is_awaited = |it: &Pending| match it.kind {
             Kind::Step => true,
-            Kind::Call => it.stop.is_none(),
+            Kind::Call | Kind::Limit => it.stop.is_none(),
             _ => false,
         };
-        state.waiting.iter().any(|it| is_awaited(it) && history.is_loser(&it.name))
-            || history.peek().is_some_and(|(_, next)| history.is_loser(&next.name))
-            || pacing.follows_loser() && !host.await_reaction(cx)
+        let may_react = (state.cancelled || pacing.follows_loser())
+            && host.silent_ms(cx.now.tick) < REACTION_WAIT_MS;
+        state.waiting.iter().any(|it| is_awaited(it) && is_stopped(&it.name))
+            || history.peek().is_some_and(|(_, next)| is_stopped(&next.name))
+            || may_react && !host.await_reaction(cx)
     }
 
     /// Lets the host end its turn, or begins the compensation. For a restart, returns the end of the execution instead.
@@ -53,6 +59,12 @@ impl LastRequest {
         (history, host, compensation): (&History, &mut HostLink, &mut Compensation),
     ) -> Option<End> {
         let WorkflowRequest { index, request, .. } = self.0;
+        let is_cut_short =
+            |it: &&Pending| it.shielded && it.stop.is_none() && !it.is_compensation();
+        let cut_short = state.waiting.iter().find(is_cut_short).map(|it| it.name.clone());
+        if let Some(name) = cut_short {
+            warn_of_clean_up(cx, state, &name);
+        }
         let has_ended = matches!(request, Some(Request::Finish(_)));
         let failure = match request {
             Some(Request::Finish(WorkflowFinish {
@@ -75,4 +87,13 @@ impl LastRequest {
         compensation.wait(index, has_ended);
         None
     }
+}
+
+/// Warns that the end of the function has stopped or refused a shielded operation.
+pub(super) fn warn_of_clean_up(cx: &mut Context<'_>, state: &mut RunState, name: &str) {
+    let text = format!(
+        "the end of the function has stopped the shielded operation {name:?} of another branch. Wait for that branch, move \
+         its clean-up into the function, or use `undo`"
+    );
+    lifecycle::warn(cx, state, "STEP_NOT_AWAITED", text);
 }

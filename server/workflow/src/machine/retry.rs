@@ -161,6 +161,7 @@ fn reopen(
     state.finished_at = None;
     state.expires_at = None;
     state.cancelled = false;
+    state.is_stuck = false;
     state.cancelled_by_parent = None;
     state.forced = options.force;
     cx.record(Entry { from, by: by.to_owned(), ..Entry::new(Event::Retried) });
