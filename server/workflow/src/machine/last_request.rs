@@ -28,7 +28,7 @@ const REACTION_WAIT_MS: u64 = 5_000;
 pub(super) struct LastRequest(pub(super) WorkflowRequest);
 
 impl LastRequest {
-    /// Returns true while the branches that a race or a cancellation has stopped may still clean up with shielded operations.
+    /// Returns true while lost or cancelled branches may still clean up with shielded operations.
     /// Sleeps, signals, children and stopped calls do not count, because they could keep the run from ever ending.
     pub(super) fn awaits_clean_up(
         cx: &mut Context<'_>,
