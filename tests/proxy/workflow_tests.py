@@ -5,6 +5,7 @@ import json
 import queue
 import random
 import re
+import time
 from collections.abc import Callable
 
 import pytest
@@ -193,6 +194,15 @@ def test_the_proxy_answers_quick_checks_while_a_step_runs(node, execution):
     ask(turn, 0, name="s", step={})
     node.call("T/r/signal.go", 7)
     assert ask(turn, 1, name="go", signal={"signal": "go"})["value"] == 7
+
+
+def test_the_proxy_answers_no_quick_check_before_the_function_has_started(execution):
+    turns, results = execution
+    ask(turns.get(timeout=TIMEOUT), 0, name="p", patch={})
+    results.put(b"")
+    replay = turns.get(timeout=TIMEOUT)
+    time.sleep(1)  # The endpoint is slow to start.
+    assert ask(replay, 0, idle={})["idle_check"]["quick"]
 
 
 def test_a_signal_waits_for_an_endpoint_that_answers_idle_checks(node, execution, threads):

@@ -102,6 +102,7 @@ impl Execution {
                 requests.answer(index, Err(cause));
             }
             requests.update(|state| state.queued.remove(&index));
+            self.idle.on_any_request();
         }
     }
 

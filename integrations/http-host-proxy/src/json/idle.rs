@@ -35,6 +35,8 @@ pub(super) struct IdleChecks {
     /// The numbers of the latest checks that the proxy answers itself.
     full: watch::Sender<Option<u32>>,
     quick: watch::Sender<Option<u32>>,
+    /// True once the function has made a request.
+    has_started: watch::Sender<bool>,
 }
 
 #[derive(Default)]
@@ -49,8 +51,12 @@ struct Relayed {
 
 impl IdleChecks {
     pub(super) fn new(requests: Requests) -> Self {
-        let (relayed, full, quick) = Default::default();
-        Self { requests, relayed, full, quick }
+        let (relayed, full, quick, has_started) = Default::default();
+        Self { requests, relayed, full, quick, has_started }
+    }
+
+    pub(super) fn on_any_request(&self) {
+        self.has_started.send_replace(true);
     }
 
     pub(super) fn on_check(&self, check: Check) {
@@ -111,6 +117,8 @@ impl IdleChecks {
 
     /// Waits only for the responses before the check, because a busy function always has newer ones.
     async fn answer_quick(&self, turn: &TurnHandle) -> Result<(), Fault> {
+        // The node would take an endpoint that is slow to start for one that no longer requests a stored patch or limit.
+        drop(self.has_started.subscribe().wait_for(|it| *it).await);
         loop {
             let number = take_check(&self.quick).await;
             let earlier: Vec<_> = self.requests.read().answers.keys().copied().collect();
