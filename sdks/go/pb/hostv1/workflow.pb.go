@@ -587,7 +587,7 @@ func (x *ForeignWait) GetUncertain() bool {
 // A report of code that a replay may not repeat.
 type WorkflowNotice struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The kind of problem: FOREIGN_WAIT or NATIVE_CONCURRENCY. A run keeps one warning of each kind.
+	// The kind of problem, such as FOREIGN_WAIT. A run keeps one warning of each kind.
 	Reason string `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
 	// The construct, its place in the code, and the remedy. The node keeps 1 KiB.
 	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`

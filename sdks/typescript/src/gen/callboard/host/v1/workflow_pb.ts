@@ -183,7 +183,7 @@ export const ForeignWaitSchema: GenMessage<ForeignWait> = /*@__PURE__*/
 
 /** A report of code that a replay may not repeat. */
 export type WorkflowNotice = Message<"callboard.host.v1.WorkflowNotice"> & {
-  /** The kind of problem: FOREIGN_WAIT or NATIVE_CONCURRENCY. A run keeps one warning of each kind. */
+  /** The kind of problem, such as FOREIGN_WAIT. A run keeps one warning of each kind. */
   reason: string;
 
   /** The construct, its place in the code, and the remedy. The node keeps 1 KiB. */

@@ -217,7 +217,7 @@ class WorkflowNotice(_message.Message):
     MESSAGE_FIELD_NUMBER: _typing.Literal[2]
     BLOCKS_FIELD_NUMBER: _typing.Literal[3]
     reason: _builtins.str
-    """The kind of problem: FOREIGN_WAIT or NATIVE_CONCURRENCY. A run keeps one warning of each kind."""
+    """The kind of problem, such as FOREIGN_WAIT. A run keeps one warning of each kind."""
     message: _builtins.str
     """The construct, its place in the code, and the remedy. The node keeps 1 KiB."""
     blocks: _builtins.bool
