@@ -13,6 +13,7 @@ mod outbox;
 mod race;
 mod run;
 mod scheduler;
+mod slot;
 mod step;
 mod wakes;
 

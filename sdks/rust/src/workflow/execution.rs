@@ -191,6 +191,11 @@ pub(super) fn fails_run(error: &Error) -> bool {
     (error.is_from_actor() && !error.is_crash()) || error.metadata().contains_key("operation")
 }
 
+/// Returns true if the node has stopped the operation, for example after a cancellation or a lost race.
+pub(super) fn is_stop(error: &Error) -> bool {
+    error.is_platform(&["RUN_CANCELLED", "OPERATION_STOPPED"])
+}
+
 pub(super) fn exception(cause: &impl ToString) -> CallError {
     let error = Error::new(Code::Internal, "ACTION_ERROR", cause.to_string());
     CallError { crashed: true, ..error.into() }

@@ -7,6 +7,7 @@ use callboard_proto::host::v1::WorkflowNotice;
 const FOREIGN_WAIT: &str = "FOREIGN_WAIT";
 const NATIVE_CONCURRENCY: &str = "NATIVE_CONCURRENCY";
 const STEP_DROPPED: &str = "STEP_DROPPED";
+const STEP_NOT_AWAITED: &str = "STEP_NOT_AWAITED";
 const STEP_NOT_POLLED: &str = "STEP_NOT_POLLED";
 const UNREAD_EXCEPTION: &str = "UNREAD_EXCEPTION";
 
@@ -56,8 +57,9 @@ pub(super) fn open_choice(read: &str, other: &str) -> WorkflowNotice {
 
 pub(super) fn dropped_step(name: &str) -> WorkflowNotice {
     let message = format!(
-        "the body of the step {name:?} was dropped before its end. That does not stop spawn_blocking, a spawned task or a \
-         request that is already sent, which can therefore end after the undo; use `uninterruptible_step` for such work"
+        "the body of the step {name:?} may have been dropped before its end. That does not stop spawn_blocking, a spawned \
+         task or a request that is already sent, which can therefore end after the undo; use `uninterruptible_step` for \
+         such work"
     );
     warning(STEP_DROPPED, message)
 }
@@ -71,11 +73,33 @@ pub(super) fn unpolled_step(name: &str) -> WorkflowNotice {
 }
 
 /// Omits the error's message, because callers can read warnings.
-pub(super) fn unread_error(race: &str, branch: &str, place: &Location<'_>) -> WorkflowNotice {
+pub(super) fn unread_error(
+    race: &str,
+    branch: &str,
+    reason: Option<&str>,
+    place: &Location<'_>,
+) -> WorkflowNotice {
+    let error = reason.unwrap_or("an unexpected error");
     let message = format!(
-        "the branch {branch:?} lost the race {race:?}, and returned an unexpected error at {place}; the host's log has the error"
+        "the branch {branch:?} lost the race {race:?}, and returned {error} at {place}; the host's log has the error"
     );
     warning(UNREAD_EXCEPTION, message)
+}
+
+pub(super) fn unread_outcome(name: &str, reason: &str) -> WorkflowNotice {
+    let message = format!(
+        "the operation {name:?} has failed with {reason}, and the function dropped its future without reading the error; \
+         await the future"
+    );
+    warning(UNREAD_EXCEPTION, message)
+}
+
+pub(super) fn dropped_clean_up(name: &str) -> WorkflowNotice {
+    let message = format!(
+        "the shielded operation {name:?} had not ended when its branch lost a race and was dropped; clean up after the \
+         race, or use `undo`"
+    );
+    warning(STEP_NOT_AWAITED, message)
 }
 
 fn warning(reason: &str, message: String) -> WorkflowNotice {

@@ -5,7 +5,7 @@ use std::{
     future::poll_fn,
     mem,
     sync::Arc,
-    task::{Context, Poll, Waker},
+    task::{Context, Poll},
 };
 
 use callboard_proto::host::v1::{
@@ -16,9 +16,11 @@ use parking_lot::Mutex;
 
 use super::{
     attempt::{aborted, unpolled},
+    execution::is_stop,
     launcher::Spawner,
     notices,
     outbox::{Outbox, Sent},
+    slot::{Slot, is_attempt},
     wakes::{Cause, Wakes},
 };
 use crate::{
@@ -46,31 +48,6 @@ struct State {
     awaited: BTreeSet<u32>,
     /// The name of an operation that the function has stopped waiting for in this round.
     overtaken: Option<String>,
-}
-
-#[derive(Default)]
-struct Slot {
-    request: WorkflowRequest,
-    response: Option<WorkflowResponse>,
-    /// The position of `response` among all responses.
-    arrival: u64,
-    /// True if a check had woken the operation before its response did. That moves it ahead in a `FuturesUnordered`.
-    was_woken_early: bool,
-    waker: Option<Waker>,
-    /// The address of the last waker. The arms of a `select!` share it.
-    branch: usize,
-    /// False for the requests of compensations and watches, which the SDK awaits.
-    is_in_function: bool,
-    is_paused: bool,
-    /// The step's unfinished attempt, if its body runs only while the function polls it.
-    attempt: Option<RunningAttempt>,
-    spawner: Option<Spawner>,
-}
-
-impl Slot {
-    fn has_outcome(&self) -> bool {
-        self.response.as_ref().is_some_and(|it| !is_attempt(it))
-    }
 }
 
 /// The operations to wake.
@@ -260,6 +237,14 @@ impl Operations {
         }
     }
 
+    /// Returns the name of a shielded operation that starts with `prefix` and has not ended.
+    pub(super) fn find_shielded(&self, prefix: &str) -> Option<String> {
+        let state = self.state.lock();
+        let mut requests =
+            state.slots.values().filter(|it| !it.has_outcome()).map(|it| &it.request);
+        requests.find(|it| it.shielded && it.name.starts_with(prefix)).map(|it| it.name.clone())
+    }
+
     /// Ends the attempts of steps that the function no longer polls. The node would wait for them until their timeout.
     pub(super) fn abort_unread_attempts(&self) {
         let state = self.state.lock();
@@ -388,10 +373,11 @@ impl Drop for Operation<'_> {
         state.outbox.notify(&request.name, Request::Abandon(WorkflowEmpty {}));
         if response.as_ref().is_some_and(is_attempt) {
             state.outbox.notify(&request.name, Request::Report(aborted()));
+        } else if let Some(Response::Error(error)) = response.and_then(|it| it.response) {
+            let error = Error::from(error);
+            if !is_stop(&error) {
+                state.outbox.notice(notices::unread_outcome(&request.name, error.reason()));
+            }
         }
     }
-}
-
-fn is_attempt(response: &WorkflowResponse) -> bool {
-    matches!(response.response, Some(Response::Attempt(_)))
 }

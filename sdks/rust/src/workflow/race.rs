@@ -9,8 +9,12 @@ use std::{
 use callboard_proto::host::v1::{workflow_request::Request, workflow_response::Response};
 use futures::FutureExt;
 
-use super::{Workflow, WorkflowResponse, execution::fails_run, notices};
-use crate::{ActionError, ActionResult, Result, action::Exit, raw::BoxFuture};
+use super::{
+    Workflow, WorkflowResponse,
+    execution::{fails_run, is_stop},
+    notices,
+};
+use crate::{ActionError, ActionResult, Error, Result, action::Exit, raw::BoxFuture};
 
 /// A race. Awaiting it returns the name and the value of the first branch that ends, and drops the other branches.
 #[must_use = "a race does nothing until it is awaited"]
@@ -64,7 +68,8 @@ impl<'a, T: Send + 'a> Race<'a, T> {
                 if let Some((branch, outcome)) =
                     winner.as_ref().and_then(|it| outcomes.remove_entry(it))
                 {
-                    warn_of_bugs(&wf, &name, &outcomes);
+                    warn_of_errors(&wf, &name, &outcomes);
+                    warn_of_clean_up(&wf, &name);
                     return Poll::Ready(outcome.map(|value| (branch, value)));
                 }
             }
@@ -82,15 +87,26 @@ impl<'a, T: Send + 'a> IntoFuture for Race<'a, T> {
     }
 }
 
-/// Reports the losers whose errors would have blocked the run, because the function never sees them.
-fn warn_of_bugs<T>(wf: &Workflow<'_>, race: &str, losers: &BTreeMap<String, ActionResult<T>>) {
+/// Reports the errors of losers, because the function never sees them.
+fn warn_of_errors<T>(wf: &Workflow<'_>, race: &str, losers: &BTreeMap<String, ActionResult<T>>) {
     for (branch, outcome) in losers {
         if let Err(error @ ActionError(Exit::Failed(_, place))) = outcome
-            && !error.find().is_some_and(fails_run)
+            && !error.find().is_some_and(is_stop)
         {
             tracing::warn!(run = wf.id(), race, branch, ?error, "a losing branch failed");
-            wf.execution.operations.warn(notices::unread_error(race, branch, place));
+            let reason = error.find().filter(|it| fails_run(it)).map(Error::reason);
+            wf.execution.operations.warn(notices::unread_error(race, branch, reason, place));
         }
+    }
+}
+
+/// Reports a clean-up that is about to be dropped. In a shielded race, all operations are shielded, and are meant to stop.
+fn warn_of_clean_up(wf: &Workflow<'_>, race: &str) {
+    let operations = &wf.execution.operations;
+    if !wf.is_shielded
+        && let Some(name) = operations.find_shielded(wf.scope(race).prefix())
+    {
+        operations.warn(notices::dropped_clean_up(&name));
     }
 }
 

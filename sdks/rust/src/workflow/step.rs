@@ -1,6 +1,13 @@
 //! Steps: their settings, and the attempts that the node asks for.
 
-use std::{future::poll_fn, sync::Arc, time::Duration};
+use std::{
+    future::poll_fn,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::SeqCst},
+    },
+    time::Duration,
+};
 
 use callboard_proto::host::v1::{
     StepOperation, workflow_request::Request, workflow_response::Response,
@@ -12,8 +19,9 @@ use serde::{Serialize, de::DeserializeOwned};
 use super::{
     Attempt, FlowLimit, StepContext, Workflow,
     arguments::digest,
-    execution::{Compensation, decode},
+    execution::{Compensation, decode, is_stop},
     launcher::{Create, Launcher},
+    notices,
 };
 use crate::{
     ActionResult, Codec, Error, Payload, Result, RetryPolicy,
@@ -41,6 +49,8 @@ pub struct Step<'a, T> {
     step_key: Option<String>,
     settings: StepOperation,
     undo: Option<Compensation>,
+    /// True for an interruptible step, until it fails with an error that its body has returned.
+    may_be_dropped: Arc<AtomicBool>,
 }
 
 impl<'a> Workflow<'a> {
@@ -93,6 +103,7 @@ impl<'a> Workflow<'a> {
             wf: self.clone(),
             name: name.to_owned(),
             codec,
+            may_be_dropped: Arc::new(matches!(body, Body::Interruptible(_)).into()),
             body,
             arguments: None,
             step_key: None,
@@ -138,7 +149,12 @@ impl<'a, T: Send + 'static> Step<'a, T> {
     {
         let decoder = self.codec.decoder;
         let undo = Arc::new(Mutex::new(undo));
+        let may_be_dropped = Arc::clone(&self.may_be_dropped);
         self.undo = Some(Box::new(move |wf, operation| {
+            // An earlier execution cannot report a body that it has dropped after the end of its turn.
+            if operation.value.is_none() && may_be_dropped.load(SeqCst) {
+                wf.execution.operations.warn(notices::dropped_step(&operation.of));
+            }
             let undo = Arc::clone(&undo);
             let body = move |attempt| {
                 let result = operation.value.as_ref().map(|it| decoder.decode("result", it));
@@ -182,7 +198,8 @@ impl<'a, T: Send + 'static> Step<'a, T> {
                 body.take_if(|it| it.as_mut().poll(cx).is_ready());
                 operation.poll(cx)
             });
-            let response = next.await?;
+            let response =
+                next.await.inspect_err(|it| self.may_be_dropped.store(is_abort(it), SeqCst))?;
             match response.response {
                 Some(Response::Attempt(order)) => {
                     body = Some(launcher.inline(execution, create, order));
@@ -200,4 +217,9 @@ impl<'a, T: Send + 'static> IntoFuture for Step<'a, T> {
     fn into_future(self) -> Self::IntoFuture {
         self.run().boxed()
     }
+}
+
+/// Returns true if a step has ended without an outcome of its body.
+fn is_abort(error: &Error) -> bool {
+    is_stop(error) || error.is_platform(&["STEP_TIMED_OUT", "TURN_CRASHED_HOST"])
 }

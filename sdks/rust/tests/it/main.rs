@@ -5,6 +5,7 @@
 mod actors;
 mod calls;
 mod drains;
+mod drops;
 mod link;
 mod logs;
 mod queries;
