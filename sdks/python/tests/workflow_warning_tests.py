@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 from pydantic import BaseModel
 
-from callboard import CallError, Code, RetryPolicy, Workflow, workflow
+from callboard import ActorError, CallError, Code, RetryPolicy, Workflow, workflow
 from callboard.testing import TestNode
 from real_node import binary
 
@@ -80,6 +80,43 @@ async def losing_bug(wf: Workflow) -> None:
 
 async def joined_bug(wf: Workflow) -> None:
     await asyncio.gather(_bug(), wf.step("work", int), return_exceptions=True)
+
+
+async def _refuse() -> None:
+    raise ActorError(Code.ABORTED, "SOLD_OUT", "secret")
+
+
+async def unread_step(wf: Workflow) -> None:
+    await asyncio.wait([asyncio.create_task(wf.step("book", _refuse))])
+
+
+async def unread_actor_error(wf: Workflow) -> None:
+    await asyncio.wait([asyncio.create_task(_refuse())])
+
+
+async def failed_cleanup(wf: Workflow) -> None:
+    ended = asyncio.Event()
+
+    async def loser(wf: Workflow) -> None:
+        try:
+            await wf.signal("never")
+        except CallError:
+            await wf.shielded().step("book", _refuse)
+        finally:
+            ended.set()
+
+    await wf.race("r", loser=loser, now=lambda wf: wf.now("now"))
+    await ended.wait()
+
+
+async def collected_errors(wf: Workflow) -> None:
+    tasks = [asyncio.create_task(wf.step(name, _refuse)) for name in "abc"]
+    await asyncio.wait([*tasks, asyncio.create_task(asyncio.wait_for(tasks[0], None))])
+    await wf.sleep("nap", 0.001)
+    with pytest.raises(ActorError):
+        await tasks[0]
+    with pytest.raises(ActorError):
+        await asyncio.gather(*tasks[1:])
 
 
 async def changed_receiver(wf: Workflow) -> None:
@@ -183,6 +220,10 @@ WARNINGS = {
     unread_bug: UNREAD,
     losing_bug: UNREAD,
     joined_bug: "",
+    unread_step: "UNREAD_EXCEPTION(?!.*secret).*'book' has failed with SOLD_OUT.*",
+    unread_actor_error: "UNREAD_EXCEPTION: a branch has failed with SOLD_OUT.*",
+    failed_cleanup: "UNREAD_EXCEPTION: .*'r/loser/book'.*",
+    collected_errors: "",
     changed_receiver: "ARGUMENTS_CHANGED: .*'pay' has changed its Cart.*",
     harmless_receivers: "",
     unfinished_generator: "",

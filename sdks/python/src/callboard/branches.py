@@ -19,7 +19,7 @@ from .losers import BranchTask, current_branch, mark_lost
 from .receivers import Receivers
 from .stablesets import NumberedFuture
 from .unawaited import UnawaitedOperations
-from .workflowfailure import describe_unread
+from .workflowfailure import describe_unread, describe_unread_failure
 
 #: The scheduler of the current task. It is unset in the body of a step.
 OWNER: contextvars.ContextVar[Branches | None] = contextvars.ContextVar(
@@ -59,6 +59,8 @@ class Branches:
         self.foreign_cause = ""
         self.receivers = Receivers()
         self.unawaited = UnawaitedOperations()
+        #: The errors of shielded operations that have ended the losers of `wf.race`.
+        self.failed_cleanups: list[BaseException] = []
         self._observer: Observer | None = observer
         self._loop = asyncio.get_running_loop()
         self._context = contextvars.Context()
@@ -99,6 +101,7 @@ class Branches:
         self.unawaited.clear()
         self._tasks.clear()
         self._failed.clear()
+        self.failed_cleanups.clear()
         self._schedule()
 
     def foreign_wait(self) -> ForeignWait | None:
@@ -116,7 +119,16 @@ class Branches:
         for task in (*self._failed, *self._tasks):
             if (error := task.unread_exception()) is not None:
                 self._warn("UNREAD_EXCEPTION", describe_unread(error))
-        self._failed.clear()
+
+    def report_unread_failures(self) -> None:
+        """Warns of an operation's error or an ActorError that the function ends without reading."""
+        tasks = (*self._failed, *self._tasks)
+        # The error of a shared task also ends the other tasks that await it.
+        seen = {id(task.seen_exception()) for task in tasks}
+        unread = [task.unread_exception() for task in tasks if not task.is_collected]
+        for error in (*unread, *self.failed_cleanups):
+            if error is not None and id(error) not in seen:
+                self._warn("UNREAD_EXCEPTION", describe_unread_failure(error))
 
     def report_changed_receivers(self) -> None:
         """Warns of a running step that has changed an object of the function."""
@@ -212,7 +224,7 @@ class Branches:
 
     def _forget(self, task: BranchTask) -> None:
         self._tasks.pop(task, None)
-        if self.is_open and task.unread_exception() is not None:
+        if self.is_open and task.has_failed():
             self._failed.append(task)
 
     def _forget_cancelled_timers(self) -> None:

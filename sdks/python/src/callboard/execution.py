@@ -88,6 +88,7 @@ class Execution:
         self._unwinding = asyncio.Event()
         self._branches = Branches(self)
         self.unawaited = self._branches.unawaited
+        self.failed_cleanups = self._branches.failed_cleanups
         self._context = outside()
         self._warnings: set[str] = set()
         self._is_blocked = False
@@ -156,8 +157,8 @@ class Execution:
             outcome = asyncio.shield(self._patches[request.name])
         else:
             outcome = self._start(_Operation(request, body))
-            for branch in () if request.shielded else ENCLOSING.get():
-                branch.add_operation(request.name, outcome)
+            for branch in ENCLOSING.get():
+                branch.add_operation(request.name, outcome, request.shielded)
         self._awaited_outcomes += 1
         has_value = False
         try:
@@ -241,6 +242,8 @@ class Execution:
         kind = request.WhichOneof("request")
         if kind in ("finish", "restart"):
             self._branches.report_unawaited()
+        if _is_normal_end(request):
+            self._branches.report_unread_failures()
         if kind in ("signal", "finish", "restart") and (
             unread := self._signals.describe_unread(request.signal.signal)
         ):

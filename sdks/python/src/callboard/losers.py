@@ -22,17 +22,21 @@ class BranchTask(NumberedTask):
     #: Identifies the race that the task has lost, until the function reads the task again.
     lost_race: object = None
     creator: BranchTask | None = None
+    #: True if the function has deliberately left an operation's error to `as_completed`.
+    is_collected = False
     _is_read = False
+    _is_read_by_function = False
 
     def __await__(self) -> Generator[Any, None, Any]:
         self.lost_race = None
-        self._is_read = True
+        self._mark_read()
         return super().__await__()
 
     def add_done_callback(self, callback: Any, /, **options: Any) -> None:
         """Counts as a read, except in `as_completed`, whose loop can end at any time."""
         is_race = getattr(callback, "__qualname__", "").startswith(_AS_COMPLETED)
         self.lost_race = callback if is_race else None
+        self.is_collected |= is_race
         super().add_done_callback(callback, **options)
 
     def done(self) -> bool:
@@ -44,23 +48,36 @@ class BranchTask(NumberedTask):
     def result(self) -> Any:
         """Counts as a read."""
         self.lost_race = None
-        self._is_read = True
+        self._mark_read()
         return super().result()
 
     def exception(self) -> BaseException | None:
         """Counts as a read of the exception."""
-        self._is_read = True
+        self._mark_read()
         return super().exception()
 
     def unread_exception(self) -> BaseException | None:
         """Returns the exception if nothing has read it. asyncio still logs it."""
         return None if self._is_read else self._exception
 
+    def has_failed(self) -> bool:
+        """Returns whether the task has raised an exception, without reading it."""
+        return self._exception is not None
+
+    def seen_exception(self) -> BaseException | None:
+        """Returns the exception if the function's own task has read it."""
+        return self._exception if self._is_read_by_function else None
+
     def has_unread_result(self) -> bool:
         """Returns whether the task has lost, and has returned a value that nothing has read."""
         if self.lost_race is None or not super().done() or self.cancelled() or self._exception:
             return False
         return super().result() is not None
+
+    def _mark_read(self) -> None:
+        self._is_read = True
+        reader = asyncio.current_task(self.get_loop())
+        self._is_read_by_function |= isinstance(reader, BranchTask) and reader.creator is None
 
 
 def current_branch() -> BranchTask | None:

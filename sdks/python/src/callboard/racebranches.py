@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
 from typing import Any, TypeVar
 
-from .workflowfailure import describe_unread
+from .workflowfailure import describe_unread, failed_operation
 
 T = TypeVar("T")
 
@@ -29,6 +29,9 @@ class RaceBranch:
         self._task: asyncio.Task[Any] | None = None
         self._queue_waits: list[asyncio.Future[Any]] = []
         self._outer_operations: dict[str, asyncio.Future[Any]] = {}
+        self._shielded_operations: set[str] = set()
+        #: Becomes the execution's list when the branch loses.
+        self._failed_cleanups: list[BaseException] = []
         #: The reason and the message of a warning that is due if the branch loses.
         self._problem: tuple[str, str] | None = None
 
@@ -43,6 +46,8 @@ class RaceBranch:
             is_stop = getattr(error.__cause__, "reason", "") == "OPERATION_STOPPED"
             if not is_stop and (message := describe_unread(error)):
                 self._warn_if_lost("UNREAD_EXCEPTION", message)
+            if failed_operation(error) in self._shielded_operations:
+                self._failed_cleanups.append(error)
             raise
         if getattr(work, "cr_code", None) is asyncio.Queue.get.__code__:
             self._warn_if_lost(
@@ -61,16 +66,20 @@ class RaceBranch:
         if self._has_lost:
             wait.cancel()
 
-    def add_operation(self, name: str, outcome: asyncio.Future[Any]) -> None:
+    def add_operation(self, name: str, outcome: asyncio.Future[Any], is_shielded: bool) -> None:
         """Adds an operation that the branch's code has requested."""
-        if name.startswith(f"{self._scope}/") or name == "":
+        if is_shielded:
+            self._shielded_operations.add(name)
+        if is_shielded or name.startswith(f"{self._scope}/") or name == "":
             return
         self._outer_operations[name] = outcome
         if self._has_lost:
             self._warn_of_operation(name)
 
-    def lose(self) -> None:
-        """Records that another branch has won."""
+    def lose(self, failed_cleanups: list[BaseException]) -> None:
+        """Records that another branch has won. The list receives a shielded operation's error."""
+        failed_cleanups += self._failed_cleanups
+        self._failed_cleanups = failed_cleanups
         self._has_lost = True
         for wait in self._queue_waits:
             wait.cancel()

@@ -13,6 +13,8 @@ from .protocol.callboard.host.v1.host_pb2 import TurnResult
 from .stacktraces import stack_trace
 from .workflowstep import describe_exception
 
+_STOPS = ("OPERATION_STOPPED", "RUN_CANCELLED")
+
 
 def describe_failure(error: BaseException) -> tuple[pb.WorkflowFinish, TurnResult]:
     """Returns the request `finish` and the turn's result."""
@@ -37,6 +39,29 @@ def describe_unread(error: BaseException) -> str | None:
         f"a branch has raised {type(cause).__name__}{place}, and the function has not read that "
         "exception; correct the code, or await the branch"
     )
+
+
+def describe_unread_failure(error: BaseException) -> str | None:
+    """Like `describe_unread`, for an operation's error or an ActorError, unless it is a stop."""
+    cause = _main_cause(error)
+    if not isinstance(cause, CallError) or _is_stop(cause) or _is_stop(cause.__cause__):
+        return None
+    operation = failed_operation(cause)
+    subject = f"the operation {operation!r}" if operation else "a branch"
+    return (
+        f"{subject} has failed with {cause.reason or 'an error'}, and the function has not read "
+        "that error; await the branch, or handle the error inside it"
+    )
+
+
+def failed_operation(error: BaseException) -> str:
+    """Returns the name of the operation that has raised the error, or an empty string."""
+    cause = _main_cause(error)
+    return cause.metadata.get("operation", "") if isinstance(cause, CallError) else ""
+
+
+def _is_stop(error: BaseException | None) -> bool:
+    return isinstance(error, CallError) and error.reason in _STOPS
 
 
 def _main_cause(error: BaseException) -> BaseException:

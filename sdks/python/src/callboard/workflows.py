@@ -261,7 +261,7 @@ class Workflow:
         winner = _checked(self._execution, done.pop().result()).winner
         for branch, rival in rivals.items():
             if branch != winner:
-                rival.lose()
+                rival.lose(self._execution.failed_cleanups)
         return winner, await tasks[winner]
 
     async def limit(self, name: str, limit: Limit) -> None:
