@@ -2,7 +2,9 @@
 import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
 import { readFile } from "node:fs/promises";
+import type { TestContext } from "node:test";
 import { after, test } from "node:test";
+import { inspect } from "node:util";
 
 import { z } from "zod";
 
@@ -122,12 +124,51 @@ test("a loser is reported if it uses the outer handle, but not if it shares a pr
   assert.equal(await run(sharing), "");
 });
 
-test("a bug in a branch is reported unless the function reads it", async (t) => {
-  // The listener of the test runner would fail this test.
+/** Removes the listener of the test runner, which would fail the test. */
+function allowUnhandledRejections(t: TestContext): void {
   for (const listener of process.listeners("unhandledRejection").filter(({ name }) => name !== "onUnhandled")) {
     process.off("unhandledRejection", listener);
     t.after(() => process.on("unhandledRejection", listener));
   }
+}
+
+const refuse = () => Promise.reject(new ActorError(Code.ABORTED, "SOLD_OUT", "secret"));
+
+test("an unread error is reported at a return and at a restart", async (t) => {
+  allowUnhandledRejections(t);
+  const empty = bodies.push(async () => {}) - 1;
+  const handler: Body = (wf) => new Promise<void>((ended) => void wf.step("book", refuse).finally(ended));
+  const restarting: Body = (wf) => handler(wf).then(() => wf.restart(empty));
+  const cleanup: Body = (wf) => new Promise<void>((ended) => {
+    void wf.race("r", { lost: (wf) => wf.signal("never").catch(() => wf.shielded().step("book", refuse)).finally(ended), won: (wf) => wf.now("now") });
+  });
+  const started: Body = async (wf) => {
+    const step = wf.step("book", refuse);
+    // Any handler would count as a read.
+    for (let round = 0; inspect(step).includes("<pending>"); round += 1) await wf.sleep(`nap-${round}`, 1);
+  };
+  for (const body of [handler, restarting, cleanup, started]) {
+    assert.match(await run(body), /^UNREAD_EXCEPTION(?!.*secret).*book" has failed with SOLD_OUT/, body.name);
+  }
+  assert.match(await run(async () => void refuse()), /^UNREAD_EXCEPTION: A branch has failed with SOLD_OUT/);
+});
+
+test("stops, collected errors and errors that are read late are not reported", async (t) => {
+  allowUnhandledRejections(t);
+  const empty = bodies.push(async () => {}) - 1;
+  const body: Body = async (wf) => {
+    const early = [refuse(), wf.step("early", refuse)];
+    await wf.race("r", { lost: (wf) => (void wf.sleep("nap", "1h"), wf.signal("never").catch(refuse)), won: (wf) => wf.now("now") });
+    await assert.rejects(Promise.all([wf.step("a", refuse), wf.step("b", refuse)]));
+    await assert.rejects(async () => await wf.step("c", refuse));
+    await Promise.allSettled(early);
+    return wf.restart(empty);
+  };
+  assert.equal(await run(body), "");
+});
+
+test("a bug in a branch is reported unless the function reads it", async (t) => {
+  allowUnhandledRejections(t);
   const bug = () => Promise.reject(new RangeError("secret"));
   const background = (joins: boolean): Body => async (wf) => {
     const branch = bug();

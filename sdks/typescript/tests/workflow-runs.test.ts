@@ -8,7 +8,7 @@ import { text } from "node:stream/consumers";
 import type { TestContext } from "node:test";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
-import { promisify } from "node:util";
+import { inspect, promisify } from "node:util";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 
@@ -155,8 +155,16 @@ test("an actor starts and signals a run whose values use protobuf, a schema and 
   assert.throws(() => fetchHandler({ workflows: [label], allowUnsigned: true }), /uses protobuf/);
 });
 
-test("a fetch handler continues a suspended run with exact values", async (t) => {
-  const handler = fetchHandler({ workflows: [echo], allowUnsigned: true });
+test("a fetch handler continues a suspended run with exact values, and reports an unread error", async (t) => {
+  const careless = defineWorkflow({
+    name: "Careless",
+    run: async (wf, reason: string) => {
+      const step = wf.step("book", () => Promise.reject(new ActorError(Code.ABORTED, reason, "no rooms")));
+      // Any handler would count as a read.
+      for (let round = 0; inspect(step).includes("<pending>"); round += 1) await wf.sleep(`nap-${round}`, 1);
+    },
+  });
+  const handler = fetchHandler({ workflows: [echo, careless], allowUnsigned: true });
   const site = createServer(async (request, response) => {
     const answer = await handler(new Request("http://127.0.0.1/", { method: String(request.method), body: (await text(request)) || null }));
     site.emit(`status ${answer.status}`);
@@ -170,6 +178,9 @@ test("a fetch handler continues a suspended run with exact values", async (t) =>
   await Promise.all([once(site, "status 503"), until(() => run.start(2n ** 70n).catch(() => false), Boolean)]);
   await run.signal("add", 1n);
   assert.equal(await run.result(), 2n ** 70n + 1n);
+  const unread = client.workflow(careless, "a");
+  await unread.run("SOLD_OUT");
+  assert.deepEqual((await unread.status()).warnings?.map(({ reason }) => reason), ["UNREAD_EXCEPTION"]);
 });
 
 test("an undo runs again after a step that has outlived its host", async (t) => {

@@ -78,8 +78,8 @@ export class Branches {
   }
 
   /** True if a branch has thrown while nothing awaited it. */
-  get hasUnread(): boolean {
-    return this.#unread !== undefined;
+  get hasUnhandled(): boolean {
+    return this.#unread?.hasUnhandled === true;
   }
 
   /** True if no event is queued, and no branch has yielded. */
@@ -105,6 +105,7 @@ export class Branches {
   close(): void {
     this.#observer = undefined;
     this.#waits = undefined;
+    this.#unread = undefined;
     this.#races?.close();
   }
 
@@ -123,7 +124,7 @@ export class Branches {
     });
   }
 
-  /** Lets the runtime report the rejections that the running code has handled. No event is handed over meanwhile. */
+  /** Lets the runtime report the rejections that the code has caused or handled. No event is handed over meanwhile. */
   flushRejections(): Promise<void> {
     this.hold();
     return new Promise((resolve) => setImmediate(resolve));
@@ -179,9 +180,9 @@ export class Branches {
   }
 
   /** Warns of the signals and the exceptions that are lost when the function ends or restarts. */
-  checkEnd(restarts: boolean): void {
-    this.#races?.reportUnread((_, isCertain) => isCertain || restarts);
-    this.#unread?.report();
+  checkEnd(end: "return" | "restart" | "throw"): void {
+    this.#races?.reportUnread((_, isCertain) => isCertain || end === "restart");
+    this.#unread?.report(end !== "throw");
   }
 
   /** Blocks the run if a replay may not repeat the request that follows. */

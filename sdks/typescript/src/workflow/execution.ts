@@ -85,6 +85,8 @@ export class WorkflowExecution implements BranchObserver {
   #writes: Set<(outcome: CallOutcome) => void> | undefined;
   /** True from the answer that allows a suspension until the function continues. */
   #isIdle = false;
+  /** The requests that follow a return or a restart which `checkEnd` has not sent yet. */
+  #held: (() => void)[] | undefined;
   #isBlocked = false;
   #eager = false;
   #ended = false;
@@ -134,8 +136,8 @@ export class WorkflowExecution implements BranchObserver {
   answerIdleCheck({ number, quick }: { number: number; quick?: boolean }): void {
     const answer = (): void => {
       this.#isIdle = !quick;
-      if (!quick && this.branches.hasUnread) {
-        this.branches.unread.report();
+      if (!quick && this.branches.hasUnhandled) {
+        this.branches.unread.report(false);
       }
       this.send({ name: "", foreignWait: quick || this.number === 0 ? undefined : this.branches.foreignWait() }, { case: "idle", value: number });
     };
@@ -162,6 +164,22 @@ export class WorkflowExecution implements BranchObserver {
     this.branches.checkRequest();
   }
 
+  /** Warns of unread errors, which the runtime reports late, and then calls `sendEnd`. Later requests wait for it. */
+  checkEnd(end: "return" | "restart", sendEnd: () => void): void {
+    if (this.#held !== undefined) {
+      return void this.#held.push(sendEnd);
+    }
+    this.announce?.();
+    this.#eager = false;
+    const held = (this.#held = [sendEnd]);
+    const release = (): void => {
+      this.#held = undefined;
+      this.branches.checkEnd(end);
+      held.forEach((send) => send());
+    };
+    this.branches.flushRejections().then(release).catch((error) => runOutside(() => this.fail(error)));
+  }
+
   /** Sends a request of protocol 1.5 whose response the function does not wait for. */
   notify(feature: string, operation: Operation, request: Request): void {
     if (this.#environment.protocolMinor < ATTEMPTS_MINOR) {
@@ -181,6 +199,9 @@ export class WorkflowExecution implements BranchObserver {
   send({ name, shielded = false, undo, foreignWait }: Operation, request: Request, listener?: Listener): void {
     if (this.#ended || (this.#isBlocked && !["report", "watch", "idle"].includes(String(request.case)))) {
       return;
+    }
+    if (this.#held !== undefined && request.case !== "notice") {
+      return void this.#held.push(() => this.send({ name, shielded, undo, foreignWait }, request, listener));
     }
     this.announce?.();
     this.#eager = false;
@@ -290,22 +311,24 @@ export class WorkflowExecution implements BranchObserver {
       const result = await this.def.run(new Workflow(this, "", false), input);
       const end = { outcome: { case: "reply", value: this.encode(this.def.actions.run.output, result, this.payloadBytesMax, "The workflow's result") } } as const;
       this.checkBranch("return");
-      if (this.branches.hasUnread) await this.branches.flushRejections();
-      this.branches.checkEnd(false);
-      return this.#eager && this.attempts.size === 0 && (await this.#staysIdle()) ? this.#end(end) : this.#finish({ case: undefined }, end);
+      if (this.#eager && this.attempts.size === 0 && (await this.#staysIdle())) {
+        return this.#end(end);
+      }
+      this.checkEnd("return", () => this.#finish({ case: undefined }, end));
     } catch (error) {
       this.checkBranch("throw");
-      if (this.branches.hasUnread) await this.branches.flushRejections();
-      this.branches.checkEnd(false);
+      if (this.branches.hasUnhandled) await this.branches.flushRejections();
+      this.branches.checkEnd("throw");
       runOutside(() => this.fail(mainCause(error)));
     }
   }
 
-  /** Runs the remaining microtasks. Returns false if an unawaited branch has sent a request, which the node must still see. */
+  /** Runs the remaining microtasks. Returns false if the node must still see a warning or a request of a branch. */
   async #staysIdle(): Promise<boolean> {
     const index = this.#index;
     this.#eager = false;
-    await new Promise((resolve) => process.nextTick(resolve));
+    await this.branches.flushRejections();
+    this.branches.checkEnd("return");
     return this.#index === index;
   }
 

@@ -24,6 +24,8 @@ import type { AnySignals, Decoded, Encodable, ValueType, WorkflowDef } from "./d
 import { codecOf, signalAction } from "./definition.js";
 import type { Compensation, Operation, Request, WorkflowExecution } from "./execution.js";
 import { OPERATION } from "./native-races.js";
+import type { Executor } from "./operation-promise.js";
+import { OperationPromise } from "./operation-promise.js";
 import { RaceBranch } from "./race-branch.js";
 import { SignalPromise, SignalWait } from "./signal-wait.js";
 import type { Step, StepContext } from "./step.js";
@@ -185,7 +187,7 @@ export class Workflow<Signals = AnySignals, Input = unknown, Status = unknown> {
     const operation = this.#operation(name);
     this.#execution.hasRaces = true;
     const outcomes = new Map<unknown, { readonly race: RaceBranch; readonly outcome: Promise<any> }>();
-    return handled((resolve, reject) => {
+    return handled(this.#execution, (resolve, reject) => {
       const decide = ({ response: { value: winner } }: WorkflowResponse): void => {
         const outcome = outcomes.get(winner)?.outcome ?? Promise.reject(new Error(`The race "${operation.name}" lacks its stored winner, the branch "${String(winner)}".`));
         outcomes.forEach((rival, branch) => branch === winner || rival.race.lose(rival.outcome));
@@ -242,8 +244,10 @@ export class Workflow<Signals = AnySignals, Input = unknown, Status = unknown> {
   /** Starts the function again with a new input and an empty journal. Write `return wf.restart(input)`. */
   restart(input: Input): Promise<never> {
     const value = this.#execution.encode(this.#execution.def.actions.run.input, input);
-    this.#execution.branches.checkEnd(true);
-    return this.#request({ ...this.#operation("restart"), name: "" }, { case: "restart", value }, ignore as () => never);
+    const operation = { ...this.#operation("restart"), name: "" };
+    return this.#start<never>(operation, (_, reject) =>
+      this.#execution.checkEnd("restart", () => this.#execution.request(operation, { case: "restart", value }, ignore, reject)),
+    );
   }
 
   /** Returns a handle that prefixes the names of its operations with `NAME/`. */
@@ -280,8 +284,8 @@ export class Workflow<Signals = AnySignals, Input = unknown, Status = unknown> {
   }
 
   /** Like `handled`, for a promise that contains no other operations. */
-  #start<T>({ name, shielded }: Operation, start: Parameters<typeof handled<T>>[0]): Promise<T> {
-    const promise: Promise<T> & { [OPERATION]?: true } = handled(start);
+  #start<T>({ name, shielded }: Operation, start: Executor<T>): Promise<T> {
+    const promise: OperationPromise<T> & { [OPERATION]?: true } = handled(this.#execution, start);
     promise[OPERATION] = true;
     if (this.#execution.hasRaces) {
       this.#enclosingRace()?.add(name, promise, shielded === true);
@@ -344,10 +348,11 @@ export class Workflow<Signals = AnySignals, Input = unknown, Status = unknown> {
 }
 
 /** Creates a promise whose rejection counts as handled, because an operation can fail before the function awaits it. */
-function handled<T>(start: (resolve: (value: T) => void, reject: (error: unknown) => void) => void): Promise<T> {
-  const promise: Promise<T> = new Promise<T>((resolve, reject) =>
+function handled<T>({ branches }: WorkflowExecution, start: Executor<T>): OperationPromise<T> {
+  const promise: OperationPromise<T> = new OperationPromise<T>((resolve, reject) =>
     start(resolve, (error) => {
-      promise.catch(ignore);
+      promise.onSettled(ignore);
+      branches.unread.add(promise, error);
       reject(error);
     }),
   );

@@ -1,12 +1,15 @@
 /** Reports the waits of a losing branch of `wf.race` that the node does not stop: outer operations, and hand-built queues. */
 import type { Branches } from "./branches.js";
+import type { OperationPromise } from "./operation-promise.js";
 import { QueueWaits } from "./queue-waits.js";
+import { failureOf } from "./unread-exceptions.js";
 
 export class RaceBranch {
   readonly #branches: Branches;
   readonly #scope: string;
   readonly #parent: RaceBranch | undefined;
   readonly #pendingOuter = new Set<string>();
+  readonly #shielded = new Set<unknown>();
   #hasLost = false;
   #hasOperation = false;
   #hasTakenItem = false;
@@ -33,18 +36,20 @@ export class RaceBranch {
   }
 
   /** Adds an operation that the branch's code has requested. */
-  add(name: string, outcome: Promise<unknown>, isShielded: boolean): void {
+  add(name: string, outcome: OperationPromise<unknown>, isShielded: boolean): void {
     this.#hasOperation = true;
     this.#parent?.add(name, outcome, isShielded);
+    if (isShielded) {
+      this.#shielded.add(name);
+    }
     if (isShielded || name === "" || name.startsWith(`${this.#scope}/`)) {
       return;
     }
     if (this.#hasLost) {
       return this.#warn(name);
     }
-    const remove = (): boolean => this.#pendingOuter.delete(name);
     this.#pendingOuter.add(name);
-    outcome.then(remove, remove);
+    outcome.onSettled(() => this.#pendingOuter.delete(name));
   }
 
   /** Records that another branch has won, so that nothing will read this branch's outcome. */
@@ -53,7 +58,13 @@ export class RaceBranch {
       this.#hasLost = true;
       this.#warnOfItem();
       this.#pendingOuter.forEach((name) => this.#warn(name));
-      outcome.catch((error) => error?.cause?.reason === "OPERATION_STOPPED" || this.#branches.unread.warn(error));
+      outcome.catch((error) => {
+        if (this.#shielded.has(failureOf(error)?.operation)) {
+          this.#branches.unread.addFailedCleanup(error);
+        } else if (error?.cause?.reason !== "OPERATION_STOPPED") {
+          this.#branches.unread.warn(error);
+        }
+      });
     }
   }
 
