@@ -122,6 +122,41 @@ class WorkflowRacesTest {
     List.of("handled", "combined").forEach(use -> assertEquals(List.of(), run(use).status().warnings()));
   }
 
+  private static String refuse() {
+    throw new ActorError(ErrorCode.ABORTED, "SOLD_OUT", "secret");
+  }
+
+  private static CompletableFuture<String> book(Workflow<String> wf) {
+    return wf.async(() -> wf.step("book", String.class, step -> refuse()));
+  }
+
+  @Test
+  void anUnreadErrorOfAnOperationWarnsAtTheEnd() {
+    serve((wf, use) -> {
+      var late = book(wf.scope("late"));
+      switch (use) {
+        case "step" -> book(wf);
+        case "nested" -> wf.async(() -> book(wf).join());
+        case "own" -> wf.async(WorkflowRacesTest::refuse);
+        case "all" -> assertThrows(ActorError.class, () -> wf.all(List.of(book(wf), book(wf.scope("other")))));
+        default -> wf.<String>race("race", Map.of("nap", own -> nap(own).join(), "loser", own -> {
+          own.first(List.of(own.async(() -> own.signal(BID))));
+          return use.equals("cleanup") ? book(wf.shielded()).join() : refuse();
+        }));
+      }
+      nap(wf).join();
+      return late.exceptionally(error -> use).join();
+    });
+    for (String use : List.of("step", "nested", "cleanup")) {
+      assertWarns("UNREAD_EXCEPTION, message=the operation \"book\" has failed with SOLD_OUT, which", run(use));
+    }
+    assertWarns("a branch has failed with SOLD_OUT, which", run("own"));
+    for (String use : List.of("all", "stopped")) {
+      var run = run(use);
+      assertEquals(use + "[]", run.result() + run.status().warnings());
+    }
+  }
+
   @Test
   void aLaterWaitPrecedesOnlyALoser() {
     serve((wf, construct) -> {

@@ -64,6 +64,15 @@ final class BranchFuture<T> extends CompletableFuture<T> {
   }
 
   @Override
+  public boolean isCompletedExceptionally() {
+    boolean hasFailed = super.isCompletedExceptionally();
+    if (hasFailed) {
+      branches.unread.onCollected(this);
+    }
+    return hasFailed;
+  }
+
+  @Override
   public T getNow(T absent) {
     return isDone() ? join() : absent;
   }

@@ -2,6 +2,7 @@ package io.callboard.sdk.internal;
 
 import io.callboard.host.v1.ForeignWait;
 import io.callboard.host.v1.WorkflowNotice;
+import io.callboard.type.v1.CallError;
 import java.util.HashSet;
 import java.util.LinkedHashMap;
 import java.util.Map;
@@ -55,6 +56,13 @@ final class ReplayNotices {
     String place = NativeWait.placeOf(thrown);
     String finding = "a branch has thrown " + thrown.getClass().getName() + (place == null ? "" : " at " + place) + ", which the function has not read";
     send("UNREAD_EXCEPTION", finding + "; see the host's log, and join the branch or handle the exception inside it", false);
+  }
+
+  void unreadFailure(CallError error) {
+    String operation = error.getMetadataOrDefault("operation", "");
+    String subject = operation.isEmpty() ? "a branch" : "the operation \"" + operation + "\"";
+    String finding = subject + " has failed with " + (error.getReason().isEmpty() ? "an error" : error.getReason()) + ", which the function has not read";
+    send("UNREAD_EXCEPTION", finding + "; join the branch, pass it to wf.all, or handle the exception inside it", false);
   }
 
   void addTimeout(Future<?> future, NativeWait call) {

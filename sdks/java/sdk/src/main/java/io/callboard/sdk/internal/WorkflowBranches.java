@@ -44,6 +44,9 @@ public final class WorkflowBranches {
         requests.checkRunning();
         try {
           return body.call();
+        } catch (Exception e) {
+          unread.onThrown(e);
+          throw e;
         } finally {
           // A dependent stage runs before the future's earlier listeners, and may wait for an operation.
           scheduler.locked(() -> {
@@ -72,6 +75,7 @@ public final class WorkflowBranches {
   /** Waits until all futures have a result, or throws the first exception. */
   public void awaitAll(List<? extends CompletableFuture<?>> futures) throws Exception {
     futures.forEach(this::checkOwn);
+    futures.forEach(unread::onCollected);
     List<CompletableFuture<?>> running = new ArrayList<>(futures);
     while (!running.isEmpty()) {
       WorkflowExecution.join(running.remove(awaitAny(running)));
@@ -110,7 +114,7 @@ public final class WorkflowBranches {
 
   /** Records that a branch has lost {@code wf.race}, so that nothing reads its outcome. */
   public void onLostRace(CompletableFuture<?> branch, String scope, CompletableFuture<?> outcome) {
-    unread.add(outcome);
+    unread.addLoser(outcome);
     scheduler.locked(() -> {
       ((BranchFuture<?>) branch).source.lostScope = scope;
       requests.pending().forEach(requests::checkHandle);

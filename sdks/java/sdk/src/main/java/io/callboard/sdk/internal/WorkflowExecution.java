@@ -43,6 +43,7 @@ import java.util.function.Function;
 public final class WorkflowExecution {
   private static final System.Logger LOG = new EscapingLogger("io.callboard.host");
   private static final int MESSAGE_LENGTH_MAX = 4_096;
+  private static final Set<String> STOPS = Set.of(WorkflowRequests.Operation.STOPPED, "RUN_CANCELLED");
 
   /** Unwinds the threads of an ended execution. It is an Error, so that {@code catch (Exception e)} lets it pass. */
   static final class Suspended extends Error {
@@ -150,6 +151,9 @@ public final class WorkflowExecution {
         CallException error = ErrorClasses.restore(Wire.exception(response.getError()), response.getErrorClass(), loader, missing);
         ErrorClasses.chain(error).forEach(part -> received.put(part, response));
         incomplete.add(error, missing);
+        if (request.getShielded()) {
+          branches.unread.onShieldedError(error);
+        }
         throw error;
       }
       if (!response.hasUndo()) {
@@ -219,15 +223,22 @@ public final class WorkflowExecution {
     return StepUpdate.newBuilder().setRun(Wire.actorId(self, "")).setToken(execution.getToken()).setExecution(execution.getNumber()).setName(name);
   }
 
-  /** Warns about incomplete exceptions, and about bugs in branches. The errors of operations are in the journal. */
-  private void reportUnread() {
+  /** Warns about incomplete and unread exceptions. An operation's error may be read until the normal end. */
+  private void reportUnread(boolean isNormalEnd) {
     incomplete.report(requests.notices);
-    for (Throwable thrown : branches.unread.take()) {
-      if (!(thrown instanceof CallException || thrown instanceof CancellationException || received.containsKey(thrown))) {
-        LOG.log(System.Logger.Level.ERROR, "a branch of " + self + " failed unexpectedly", thrown);
-        requests.notices.unreadException(thrown);
-      }
+    for (Throwable bug : branches.unread.takeBugs(thrown -> !isFailure(thrown) && !(thrown instanceof CancellationException))) {
+      LOG.log(System.Logger.Level.ERROR, "a branch of " + self + " failed unexpectedly", bug);
+      requests.notices.unreadException(bug);
     }
+    if (isNormalEnd) {
+      branches.unread.failures().stream().filter(this::isFailure).map(thrown -> errorOf("a branch", thrown))
+          .filter(error -> !STOPS.contains(error.getReason())).forEach(requests.notices::unreadFailure);
+    }
+  }
+
+  /** Returns whether an exception would fail the run, instead of blocking it. */
+  private boolean isFailure(Throwable thrown) {
+    return thrown instanceof CallException || received.containsKey(thrown);
   }
 
   private void reportMissed(String name) {
@@ -264,7 +275,7 @@ public final class WorkflowExecution {
   private TurnResult.Builder fail(Throwable thrown) {
     requests.checkRunning();
     TurnResult.Builder result = TurnResult.newBuilder().setError(errorOf("the function", thrown));
-    if (thrown instanceof CallException || received.containsKey(thrown)) {
+    if (isFailure(thrown)) {
       String errorClass = received.containsKey(thrown) ? received.get(thrown).getErrorClass() : ErrorClasses.describe(thrown);
       return finish(WorkflowFinish.newBuilder().setFailure(result.getError()).setErrorClass(errorClass), result);
     }

@@ -78,7 +78,8 @@ final class WorkflowRequests {
   private final Turn turn;
   private final Consumer<WorkflowRequest> sender;
   private final Consumer<String> onMissed;
-  private final Runnable reportUnread;
+  /** Receives true at a return or a restart. */
+  private final Consumer<Boolean> reportUnread;
   private final Map<Integer, Consumer<WorkflowResponse>> handlers = new HashMap<>();
   private final Set<Operation> awaited = new LinkedHashSet<>();
   /** The steps that have a nonce, and no response yet. */
@@ -91,7 +92,7 @@ final class WorkflowRequests {
   /** The last {@code get} of each thread that has timed out. It has decided nothing if the thread waits until the future is done. */
   private final Map<Participant, Expiry> polled = new HashMap<>();
 
-  WorkflowRequests(Turn turn, Consumer<WorkflowRequest> sender, Consumer<String> onMissed, Runnable reportUnread) {
+  WorkflowRequests(Turn turn, Consumer<WorkflowRequest> sender, Consumer<String> onMissed, Consumer<Boolean> reportUnread) {
     this.turn = turn;
     this.sender = sender;
     this.onMissed = onMissed;
@@ -208,7 +209,7 @@ final class WorkflowRequests {
       losers.findUnread(operation.signal()).ifPresent(wait -> notices.unreadSignal(wait.request.getName()));
     }
     if (request.hasFinish() || request.hasRestart()) {
-      reportUnread.run();
+      reportUnread.accept(!request.getFinish().hasFailure() && !request.getFinish().hasException());
     }
     checkHandle(operation);
   }
@@ -268,7 +269,7 @@ final class WorkflowRequests {
       WorkflowRequest.Builder answer = WorkflowRequest.newBuilder().setIdle(check.getNumber());
       if (!check.getQuick()) {
         mayMiss = hasUpdates();
-        reportUnread.run();
+        reportUnread.accept(false);
         scheduler.monitor.noticeHeldUp(null);
         notices.pendingTimeout().or(() -> Optional.ofNullable(scheduler.monitor.foreignWait(!awaited.isEmpty()))).ifPresent(answer::setForeignWait);
       }
