@@ -51,6 +51,8 @@ func startBranch[T any](wf *Workflow, raceScope string, f func(*Workflow) (T, er
 				b.value, b.err = value, err
 				if x.isBug(err) {
 					x.locked(func() { x.unread.add(&b.state, f, err) })
+				} else {
+					x.recordFailure(&b.state, err)
 				}
 				atEnd(&inner, value, err)
 			})
@@ -74,7 +76,10 @@ func (b *Branch[T]) Wait() (T, error) {
 }
 
 func (b *Branch[T]) readError() error {
-	b.execution.locked(func() { b.execution.unread.markRead(&b.state) })
+	b.execution.locked(func() {
+		b.execution.unread.markRead(&b.state)
+		b.execution.failures.markRead(&b.state, b.err)
+	})
 	return b.err
 }
 
@@ -138,6 +143,7 @@ func All[T any](all ...*Branch[T]) ([]T, error) {
 	states := make([]*branches.Branch, len(all))
 	for i, b := range all {
 		states[i] = &b.state
+		b.execution.locked(func() { b.state.Collected = true })
 	}
 	for running := slices.Clone(all); len(running) > 0; {
 		index, err := all[0].execution.awaitFirst(states)

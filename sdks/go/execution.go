@@ -43,6 +43,7 @@ type execution struct {
 	// The scheduler's lock guards these fields.
 	requests      requestTable
 	unread        unreadErrors
+	failures      unreadFailures
 	compensations map[string]compensation
 	patches       map[string]*promise[bool]
 	refusals      map[*branches.Thread]uint32
@@ -304,6 +305,9 @@ func (x *execution) exchange(t *branches.Thread, o *operation) error {
 	if o.request.GetFinish() != nil || o.request.GetRestart() != nil {
 		x.requests.Settled() // the node must learn of cancelled operations first
 		x.unread.report(x)
+		if o.request.GetFinish().GetOutcome() == nil {
+			x.failures.report(&x.requests)
+		}
 	}
 	err := x.requests.send(o.request, func(response *hostv1.WorkflowResponse) { x.onResponse(o, response) })
 	if err == nil && !x.requests.await(t, o) {

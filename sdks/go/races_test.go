@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc/codes"
+
 	"callboard.invalid/callboard"
 	"callboard.invalid/callboard/callboardtest"
 )
@@ -120,6 +122,48 @@ func TestOnlyAnUnreadErrorOfABranchWarns(t *testing.T) {
 			next(wf, callboard.Go(wf, func(*workflow) (int, error) { return 0, errors.New("secret") }))
 			return "", nil
 		})
+		failsWith(t, warnings(t, node), expected)
+		equal(t, strings.Contains(warnings(t, node).Error(), "secret"), false)
+	}
+}
+
+func TestAnUnreadErrorOfAnOperationWarnsAtTheEnd(t *testing.T) {
+	soldOut := callboard.Errorf(codes.Aborted, "SOLD_OUT", "secret")
+	book := func(wf *workflow) (string, error) {
+		return callboard.Step(wf, "book", func(*stepContext) (string, error) { return "", soldOut })
+	}
+	race := func(wf *workflow, loser func(*workflow) (string, error)) {
+		_, _, _ = callboard.Race(wf, "race", map[string]func(*workflow) (string, error){"nap": nap, "loser": loser})
+	}
+	for expected, start := range map[string]func(*workflow){
+		`UNREAD_EXCEPTION the operation "book" has failed with SOLD_OUT`: func(wf *workflow) {
+			_, _ = callboard.First(callboard.Go(wf, book))
+		},
+		"a branch has failed with SOLD_OUT": func(wf *workflow) {
+			callboard.Go(wf, func(*workflow) (string, error) { return "", soldOut })
+		},
+		`"race/loser/book" has failed`: func(wf *workflow) {
+			race(wf, func(wf *workflow) (string, error) {
+				_, stop := bid.Wait(wf)
+				_, err := book(wf.Shielded())
+				return "", errors.Join(stop, err)
+			})
+		},
+		"[]": func(wf *workflow) {
+			late := callboard.Go(wf, book)
+			_, _ = callboard.All(callboard.Go(wf.Scope("a"), book), callboard.Go(wf.Scope("b"), book))
+			race(wf, func(wf *workflow) (string, error) {
+				_, _ = callboard.First(callboard.Go(wf, bid.Wait))
+				return "", soldOut
+			})
+			_, _ = late.Wait()
+		},
+	} {
+		node := bidAfterNap(t, func(wf *workflow, _ string) (string, error) {
+			start(wf)
+			return nap(wf)
+		})
+		runResult(t, node)
 		failsWith(t, warnings(t, node), expected)
 		equal(t, strings.Contains(warnings(t, node).Error(), "secret"), false)
 	}

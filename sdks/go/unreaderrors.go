@@ -13,7 +13,7 @@ import (
 	"callboard.invalid/callboard/internal/errorchain"
 )
 
-// unreadErrors has the errors of branches that the function has not read. The scheduler's lock guards it.
+// unreadErrors has the bugs of branches that the function has not read. The scheduler's lock guards it.
 type unreadErrors []unreadError
 
 type unreadError struct {

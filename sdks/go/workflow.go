@@ -282,6 +282,9 @@ func (wf *Workflow) perform(name string, o *operation) (*hostv1.WorkflowResponse
 	}
 	response, err := x.perform(o)
 	if err = cmp.Or(err, x.errorOf(response)); err != nil {
+		if failure, ok := err.(*Error); ok && o.request.Shielded {
+			x.locked(func() { x.failures.shielded = append(x.failures.shielded, failure) })
+		}
 		return nil, err
 	}
 	return response, nil

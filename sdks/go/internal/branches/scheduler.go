@@ -38,6 +38,7 @@ type Branch struct {
 	Lost      bool   // another branch has ended first, and the function has not waited for this one since
 	RaceScope string // the prefix of its own operations, if it is a branch of Race
 	LostRace  bool
+	Collected bool // the function has passed it to All, which returns only the first error
 }
 
 // Loser returns the branch or its nearest ancestor that has lost, or nil.
