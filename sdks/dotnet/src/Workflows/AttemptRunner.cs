@@ -110,6 +110,11 @@ internal sealed class AttemptRunner(Execution execution, Callbacks callbacks, Ac
             {
                 log($"The step {JsonSerializer.Serialize(name)} threw an exception.", error);
             }
+            if (!hasReturned && callbacks.Token.IsCancellationRequested)
+            {
+                // The end of the turn has probably caused the error, so the step must run again instead of failing.
+                return new { Unfinished = true };
+            }
             return hasReturned ? new { InvalidResult = error.Message } : new { Error = Failure.Of(error), ErrorClass = execution.ClassOf(error) };
         }
         finally

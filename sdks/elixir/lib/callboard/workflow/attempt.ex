@@ -113,12 +113,15 @@ defmodule Callboard.Workflow.Attempt do
   # The step's undo and its next attempt wait for this report.
   defp report_late(pid, identity) do
     receive do
-      {:DOWN, _, :process, ^pid, reason} -> insist(identity, %{report: exited(reason)})
+      {:DOWN, _, :process, ^pid, reason} -> insist(identity, %{report: late_report(reason)})
     after
       @alive_interval ->
         with {200, _body} <- insist(identity, %{}), do: report_late(pid, identity)
     end
   end
+
+  # The abort has probably caused an error, so the step must run again instead of failing.
+  defp late_report(reason), do: with(%{error: _} <- exited(reason), do: %{unfinished: true})
 
   defp insist(identity, fields, tries \\ @update_tries) do
     with {status, _body} when status not in [200, 400, 410] and tries > 1 <-
