@@ -68,11 +68,8 @@ internal static class WorkflowBranchTests
         released.SetResult();
     }
 
-    public static async Task ACaughtBugAndAnUnreadErrorOfAStepDoNotWarn() => Equal("", await WarningsOfAsync(async wf =>
-    {
-        _ = wf.StepAsync("pay", _ => throw new ActorException("DECLINED", "The bank declined."));
-        await Throws<FormatException>("private", () => FailAsync(wf));
-    }));
+    public static async Task ACaughtBugDoesNotWarn() =>
+        Equal("", await WarningsOfAsync(wf => Throws<FormatException>("private", () => FailAsync(wf))));
 
     private static async Task<string> ItemAsync(WorkflowContext wf, string scope) => await wf.Scope(scope).SignalAsync<string>("item");
 

@@ -8,6 +8,9 @@ defmodule Callboard.BranchTest do
     alias Callboard.Workflow.Branch
 
     @impl true
+    def run(wf, "failed clean-up"), do: clean_up(wf, &decline(shielded(&1), :unlock))
+    def run(_wf, "restarted"), do: :ok
+
     def run(wf, input) do
       branches(wf, input)
       pause(wf, :last)
@@ -33,12 +36,43 @@ defmodule Callboard.BranchTest do
 
     defp branches(wf, "bug"), do: Branch.await_first([fail(wf)])
 
-    defp branches(wf, "caught") do
-      Branch.async(wf, fn -> step!(wf, :pay, fn -> {:error, Error.new("NO", "declined")} end) end)
-      Branch.await!(fail(wf))
-    rescue
-      RuntimeError -> :ok
+    defp branches(wf, "caught"), do: catch_error(Branch.await!(fail(wf)))
+    defp branches(wf, "unread"), do: Branch.async(wf, fn -> decline(wf, :pay) end)
+
+    defp branches(wf, "restart") do
+      Branch.async(wf, fn -> raise declined() end)
+      pause(wf, :pause)
+      restart!(wf, "restarted")
     end
+
+    defp branches(wf, "seen") do
+      [shared | others] = for name <- 1..3, do: Branch.async(wf, fn -> decline(wf, name) end)
+      Branch.async(wf, fn -> Branch.await!(shared) end)
+      pause(wf, :pause)
+      catch_error(Branch.await!(shared))
+      catch_error(Branch.await_all!(others))
+    end
+
+    defp branches(wf, "stopped") do
+      Branch.cancel(lose_await(wf, fn -> signal!(wf, :never) end))
+      clean_up(scope(wf, :clean), &step!(shielded(&1), :unlock, fn -> :ok end))
+      clean_up(scope(wf, :translated), fn _branch -> raise declined() end)
+    end
+
+    defp clean_up(wf, fun) do
+      lose_race(wf, fn branch ->
+        try do
+          signal!(branch, :never)
+        after
+          fun.(branch)
+        end
+      end)
+
+      :ok
+    end
+
+    defp decline(wf, name), do: step!(wf, name, fn -> {:error, declined()} end)
+    defp declined, do: Error.new("DECLINED", "private")
 
     defp lose_await(wf, fun) do
       loser = Branch.async(wf, fun)
@@ -76,13 +110,30 @@ defmodule Callboard.BranchTest do
     assert warnings(kit, "caught") == []
   end
 
-  # Sends two signals during the function's first sleep, and lets the run complete.
-  defp warnings(kit, input) do
+  test "an unread Callboard.Error causes a warning at a return or a restart", %{kit: kit} do
+    for {input, subject} <- [
+          {"unread", ~s(the operation "pay")},
+          {"restart", "a branch"},
+          {"failed clean-up", ~s(the operation "race/loser/unlock")}
+        ] do
+      assert [{"UNREAD_EXCEPTION", message}] = warnings(kit, input, [])
+      assert message =~ "#{subject} failed with DECLINED"
+      refute message =~ "private"
+    end
+  end
+
+  test "stops, and errors that the function has seen or collected, cause no warning", %{kit: kit} do
+    assert warnings(kit, "seen") == []
+    assert warnings(kit, "stopped") == []
+  end
+
+  # Sends the signals during the function's first sleep, and lets the run complete.
+  defp warnings(kit, input, items \\ ["tea", "milk"]) do
     run = {Flow, input}
     Test.connect(kit)
     {:ok, _started} = Run.start(run, input)
     Test.advance(kit, 0)
-    for item <- ["tea", "milk"], do: :ok = Run.signal(run, :item, item)
+    for item <- items, do: :ok = Run.signal(run, :item, item)
     Test.advance(kit, Duration.new!(day: 3))
     {:ok, _result} = Run.result(run)
     for it <- Callboard.call!(run, :status)["warnings"], do: {it["reason"], it["message"]}

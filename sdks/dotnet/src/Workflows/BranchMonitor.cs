@@ -4,12 +4,10 @@ namespace Callboard;
 internal sealed class BranchMonitor(ReplayGuard guard)
 {
     private readonly Lock _lock = new();
-
-    /// <summary>The tasks that may have ended since the last review.</summary>
-    private readonly HashSet<Task> _resumed = [];
-    private readonly HashSet<Task> _failed = [];
     private readonly Dictionary<Task, RaceBranch> _runningLosers = [];
     private readonly List<(RaceBranch Branch, string Name, Task Outcome)> _outerOperations = [];
+
+    public UnreadErrors Unread { get; } = new(guard);
 
     /// <summary>Executes a task of the scheduler, and checks the async method that it resumes.</summary>
     public bool Execute(Task continuation, Func<Task, bool> execute)
@@ -18,11 +16,7 @@ internal sealed class BranchMonitor(ReplayGuard guard)
         {
             return execute(continuation);
         }
-        lock (_lock)
-        {
-            // The function can end within this continuation. A waiter such as Task.WhenAll takes over the method's exception.
-            _resumed.UnionWith([method, .. TaskInspector.Waiters(method)]);
-        }
+        Unread.OnResume(method);
         var reader = TaskInspector.IsChannelWait(continuation.AsyncState) ? LoserThatAwaits(method) : null;
         var hasRun = execute(continuation);
         if (reader is not null && !method.IsCanceled && !method.IsFaulted)
@@ -36,13 +30,24 @@ internal sealed class BranchMonitor(ReplayGuard guard)
     {
         lock (_lock)
         {
+            if (operation.Kind == "restart")
+            {
+                Unread.OnReturn();
+            }
             if (operation.Kind is "finish" or "restart")
             {
-                ReportUnread();
+                Unread.Report();
                 // The node now stops all operations.
                 _outerOperations.Clear();
             }
-            else if (!operation.IsShielded && operation.Kind != "patch")
+            else if (operation.IsShielded)
+            {
+                foreach (var branch in RaceBranch.Enclosing())
+                {
+                    branch.HasCleanUp = true;
+                }
+            }
+            else if (operation.Kind != "patch")
             {
                 _outerOperations.AddRange(RaceBranch.Enclosing()
                     .Where(branch => !operation.Name.StartsWith(branch.Prefix, StringComparison.Ordinal))
@@ -63,16 +68,15 @@ internal sealed class BranchMonitor(ReplayGuard guard)
         {
             _runningLosers.Remove(task);
         }
-        ReportBug(task);
+        Unread.ReportBug(task);
     }
 
     /// <summary>Called when all branches wait, so the function has had its chance to cancel the losers' operations.</summary>
     public void Review()
     {
+        Unread.Review();
         lock (_lock)
         {
-            _failed.UnionWith(_resumed.Where(TaskInspector.HasUnreadException));
-            _resumed.Clear();
             _outerOperations.RemoveAll(it => it.Outcome.IsCompleted);
             foreach (var (branch, name, _) in _outerOperations.Where(it => it.Branch.HasLost))
             {
@@ -81,22 +85,6 @@ internal sealed class BranchMonitor(ReplayGuard guard)
         }
     }
 
-    /// <summary>Called before the execution is suspended or ends.</summary>
-    public void ReportUnread()
-    {
-        lock (_lock)
-        {
-            foreach (var task in _failed.Concat(_resumed).Where(TaskInspector.HasUnreadException))
-            {
-                ReportBug(task);
-            }
-            _failed.Clear();
-        }
-    }
-
-    private static bool ComesFromOperation(Exception? error) =>
-        error is not null && (ErrorClasses.OperationError(error) is not null || ComesFromOperation(error.InnerException));
-
     private RaceBranch? LoserThatAwaits(Task method)
     {
         lock (_lock)
@@ -104,14 +92,6 @@ internal sealed class BranchMonitor(ReplayGuard guard)
             return _runningLosers.Count == 0
                 ? null
                 : TaskInspector.Dependents(method).Select(task => _runningLosers.GetValueOrDefault(task)).FirstOrDefault(branch => branch is not null);
-        }
-    }
-
-    private void ReportBug(Task task)
-    {
-        if (task.Exception?.Flatten().InnerExceptions.FirstOrDefault(error => !ComesFromOperation(error)) is { } bug)
-        {
-            guard.OnUnreadException(bug);
         }
     }
 }

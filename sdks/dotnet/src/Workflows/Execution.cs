@@ -104,6 +104,7 @@ internal sealed class Execution(Turn turn, Callbacks callbacks, Action<string, E
         try
         {
             result.Reply = Checked(await function(new(this)));
+            Requests.Branches.Unread.OnReturn();
         }
         catch (Exception thrown) when (ErrorClasses.OperationError(thrown) is { } error)
         {

@@ -11,6 +11,9 @@ internal sealed class RaceBranch(string prefix)
 
     public bool HasLost { get; set; }
 
+    /// <summary>Whether the branch has begun a shielded operation.</summary>
+    public bool HasCleanUp { get; set; }
+
     /// <summary>Returns the branches that contain the running code.</summary>
     public static IEnumerable<RaceBranch> Enclosing()
     {

@@ -89,6 +89,13 @@ internal sealed class ReplayGuard(RequestChannel requests, Action<string, Except
             + "The host's log has the details.";
     });
 
+    public void OnUnreadFailure(CallboardException error) => Warn(UnreadException, () =>
+    {
+        var subject = error.Metadata.TryGetValue("operation", out var name) ? $"The operation {name}" : "A branch";
+        return $"{subject} failed with {error.Reason}, and the function has not read that error. "
+            + "Await the branch, or handle the error inside it.";
+    });
+
     /// <summary>Blocks the run, and returns true, if a native timer has won a race that an operation would win in a replay.</summary>
     public bool BlocksNextOperation()
     {

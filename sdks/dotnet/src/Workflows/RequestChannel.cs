@@ -207,7 +207,7 @@ internal sealed class RequestChannel
             await Task.Delay(IdleDelay).ConfigureAwait(false);
             await Scheduler.Start(() =>
             {
-                Branches.ReportUnread();
+                Branches.Unread.Report();
                 return _mayMiss = true;
             }).ConfigureAwait(false);
         }

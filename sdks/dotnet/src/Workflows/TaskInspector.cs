@@ -1,4 +1,5 @@
 using System.Reflection;
+using System.Runtime.ExceptionServices;
 
 namespace Callboard;
 
@@ -55,8 +56,18 @@ internal static class TaskInspector
 
     public static bool WasRead(Task task) => SetUnreadFlag is not null && UnreadFlag?.GetValue(task) is false;
 
-    public static bool HasUnreadException(Task task) =>
-        task.IsFaulted && Field(Field(Field(task, "m_contingentProperties"), "m_exceptionsHolder"), "m_isHandled") is false;
+    public static bool HasUnreadException(Task task) => task.IsFaulted && Field(ExceptionHolder(task), "m_isHandled") is false;
+
+    /// <summary>Returns the task's exceptions. Unlike Task.Exception, it does not mark them as read.</summary>
+    public static IEnumerable<Exception> PeekExceptions(Task task)
+    {
+        var all = task.IsFaulted && Field(ExceptionHolder(task), "m_faultExceptions") is List<ExceptionDispatchInfo> faults
+            ? new AggregateException(faults.Select(it => it.SourceException))
+            : task.Exception;
+        return all?.Flatten().InnerExceptions ?? [];
+    }
+
+    private static object? ExceptionHolder(Task task) => Field(Field(task, "m_contingentProperties"), "m_exceptionsHolder");
 
     private static object? Field(object? owner, string name) => owner?.GetType().GetField(name, Hidden)?.GetValue(owner);
 }

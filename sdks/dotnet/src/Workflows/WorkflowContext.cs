@@ -116,10 +116,12 @@ public sealed class WorkflowContext
         var reports = running.Select(async branch =>
         {
             await Execution.ObserveAsync(branch.Value.Task);
+            _execution.Requests.Branches.Unread.OnRaceBranchEnded(branch.Value.Branch, branch.Value.Task);
             return await RequestAsync(name, "race_branch", branch.Key);
         }).ToList();
         _ = Execution.ObserveAsync(Task.WhenAll(reports));
         var winner = (await await Task.WhenAny(reports)).Winner!;
+        _execution.Requests.Branches.Unread.OnRaceWon(running[winner].Task);
         foreach (var (branch, task) in running.Where(it => it.Key != winner).Select(it => it.Value))
         {
             _ = _execution.Requests.Branches.FollowLoserAsync(branch, task);

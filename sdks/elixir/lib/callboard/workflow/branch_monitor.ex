@@ -1,28 +1,14 @@
 defmodule Callboard.Workflow.BranchMonitor do
   @moduledoc false
-  # Finds the problems of branches that nothing awaits: their exceptions, the signals that they
-  # take, and their operations after a lost race. A lineage is a process and its ancestors.
-
-  alias Callboard.Workflow.{Outcome, Wait}
+  # Finds the problems of branches that nothing awaits: the signals that they take, and their
+  # operations after a lost race. A lineage is a process and its ancestors.
 
   # `:losers` have lost a `Branch.await_first`, and were not awaited since. `:taken` has, for each
   # signal, the wait and the loser that received it. `:prefixes` has the losers of `race!`.
-  defstruct unread: %{}, losers: MapSet.new(), taken: %{}, prefixes: %{}
+  defstruct losers: MapSet.new(), taken: %{}, prefixes: %{}
 
   @type t :: %__MODULE__{}
   @type warning :: {reason :: String.t(), message :: String.t()}
-
-  @spec ended(t(), pid(), Outcome.t()) :: t()
-  def ended(monitor, pid, outcome) do
-    case Outcome.bug(outcome) do
-      nil -> monitor
-      bug -> put_in(monitor.unread[pid], bug)
-    end
-  end
-
-  @doc "Records that an await has received the branch's outcome."
-  @spec read(t(), pid()) :: t()
-  def read(monitor, pid), do: update_in(monitor.unread, &Map.delete(&1, pid))
 
   @spec awaited(t(), [pid()]) :: t()
   def awaited(monitor, pids),
@@ -73,15 +59,6 @@ defmodule Callboard.Workflow.BranchMonitor do
   end
 
   def outer_handle(_monitor, _lineage, _fields), do: []
-
-  @doc "Callers see warnings, so these omit the exceptions' messages."
-  @spec unread_exceptions(t()) :: [warning()]
-  def unread_exceptions(monitor) do
-    for {_pid, {class, stack}} <- monitor.unread do
-      {"UNREAD_EXCEPTION",
-       "a branch ended with #{class}#{Wait.place(stack)}, and no Branch.await! has received it"}
-    end
-  end
 
   defp loser(monitor, lineage), do: Enum.find(lineage, &(&1 in monitor.losers))
 end

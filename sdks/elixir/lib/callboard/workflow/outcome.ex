@@ -5,6 +5,8 @@ defmodule Callboard.Workflow.Outcome do
   alias Callboard.{Error, JSON, Turn}
   alias Callboard.Workflow.Cause
 
+  @stops ~w(OPERATION_STOPPED RUN_CANCELLED BRANCH_CANCELLED)
+
   @type raised :: {:error | :exit | :throw, term(), Exception.stacktrace()}
   @type t :: {:ok, term()} | raised()
 
@@ -71,6 +73,16 @@ defmodule Callboard.Workflow.Outcome do
       {:exit, reason, _stack} when reason in [:normal, :shutdown, :killed] -> nil
       {:error, reason, stack} -> {class(Exception.normalize(:error, reason, stack)), stack}
       {kind, _reason, stack} -> {"an uncaught #{kind}", stack}
+    end
+  end
+
+  @doc "Returns a deliberate error or an operation's, unless a stop or a cancellation has caused it."
+  @spec failure(t()) :: Error.t() | nil
+  def failure(outcome) do
+    case origin(outcome) do
+      {:error, %Error{cause: %Error{reason: reason}}, _stack} when reason in @stops -> nil
+      {:error, %Error{reason: reason} = error, _stack} when reason not in @stops -> error
+      _other -> nil
     end
   end
 

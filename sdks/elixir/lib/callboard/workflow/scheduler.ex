@@ -5,7 +5,8 @@ defmodule Callboard.Workflow.Scheduler do
 
   require Logger
   alias Callboard.{Error, Scope}
-  alias Callboard.Workflow.{Attempt, Branches, BranchMonitor, Channel, Outcome, Processes, Wait}
+  alias Callboard.Workflow.{Attempt, Branches, BranchMonitor, Channel, Outcome, Processes}
+  alias Callboard.Workflow.{UnreadErrors, Wait}
 
   # How often active processes are inspected while a response waits for them, and otherwise.
   @urgent_interval 1
@@ -21,6 +22,7 @@ defmodule Callboard.Workflow.Scheduler do
     processes: %Processes{},
     branches: %Branches{},
     monitor: %BranchMonitor{},
+    errors: %UnreadErrors{},
     responses: :queue.new(),
     pending: %{},
     races: %{},
@@ -74,6 +76,8 @@ defmodule Callboard.Workflow.Scheduler do
       |> record_join(from, reply)
       |> reply(from, reply)
     else
+      # The losers of races still clean up after the return.
+      state = if state.errors.returned?, do: warn_of_unread(state), else: state
       {{:value, {request, response}}, responses} = :queue.out(state.responses)
       deliver(%{state | responses: responses}, request, response)
     end
@@ -104,7 +108,9 @@ defmodule Callboard.Workflow.Scheduler do
   end
 
   defp call({:begin, %{fields: fields} = request}, {pid, _tag} = from, state) do
-    state = check_operation(state, pid, fields)
+    lineage = Branches.lineage(state.branches, pid)
+    state = update_in(state.errors, &UnreadErrors.requested(&1, lineage, fields))
+    state = check_operation(state, lineage, fields)
     {undo, request} = Map.pop(request, :undo)
     undos = if undo, do: Map.put_new(state.undos, fields.name, undo), else: state.undos
 
@@ -130,12 +136,11 @@ defmodule Callboard.Workflow.Scheduler do
     reply(put_in(state.shared[key], pid), from, pid)
   end
 
-  defp call({:join, pids}, from, state) do
-    state = update_in(state.monitor, &BranchMonitor.awaited(&1, pids))
-    update_in(state.branches, &Branches.join(&1, from, pids))
-  end
+  defp call({:join, pids}, from, state),
+    do: join(update_in(state.errors, &UnreadErrors.collected(&1, pids)), from, pids)
 
   defp call({:lost, prefixes}, from, state) do
+    state = update_in(state.errors, &UnreadErrors.lost_race(&1, Map.keys(prefixes)))
     monitor = BranchMonitor.lost_race(state.monitor, prefixes)
 
     warnings =
@@ -149,7 +154,7 @@ defmodule Callboard.Workflow.Scheduler do
 
   defp call({:race, pids}, {pid, tag} = from, state) do
     open? = match?([_, _ | _], pids) and Enum.all?(pids, &Branches.running?(state.branches, &1))
-    call({:join, pids}, from, put_in(state.races[pid], %{tag: tag, pids: pids, open?: open?}))
+    join(put_in(state.races[pid], %{tag: tag, pids: pids, open?: open?}), from, pids)
   end
 
   defp call({:ended, outcome}, {pid, _tag}, state), do: finish(state, pid, outcome)
@@ -199,7 +204,7 @@ defmodule Callboard.Workflow.Scheduler do
   end
 
   defp deliver(state, _request, %{idle: number}) do
-    state = warn(state, BranchMonitor.unread_exceptions(state.monitor))
+    state = warn_of_unread(state)
     wait = Processes.foreign_wait(state.processes)
     foreign = wait && %{description: Wait.describe(wait), uncertain: wait.kind != :sleep}
     post(state, %{fields: %{idle: %{number: number, foreign_wait: foreign}}})
@@ -248,6 +253,11 @@ defmodule Callboard.Workflow.Scheduler do
     {pid, update_in(state.branches, &Branches.add(&1, pid, parent))}
   end
 
+  defp join(state, from, pids) do
+    state = update_in(state.monitor, &BranchMonitor.awaited(&1, pids))
+    update_in(state.branches, &Branches.join(&1, from, pids))
+  end
+
   defp cancel(state, pids) do
     error = Error.new("BRANCH_CANCELLED", "the awaited branch was cancelled", code: :cancelled)
 
@@ -260,7 +270,7 @@ defmodule Callboard.Workflow.Scheduler do
   defp finish(state, pid, outcome) do
     state =
       if Branches.running?(state.branches, pid),
-        do: update_in(state.monitor, &BranchMonitor.ended(&1, pid, outcome)),
+        do: update_in(state.errors, &UnreadErrors.ended(&1, pid, outcome)),
         else: state
 
     abandon(update_in(state.branches, &Branches.finish(&1, pid, outcome)), pid)
@@ -295,27 +305,27 @@ defmodule Callboard.Workflow.Scheduler do
 
   defp record_join(state, {_pid, :start}, nil), do: state
 
-  defp record_join(state, {pid, tag}, {first, _outcome}) do
+  defp record_join(state, {pid, tag}, {first, outcome}) do
     case state.races[pid] do
       %{tag: ^tag, pids: pids} ->
         update_in(state.monitor, &BranchMonitor.lost_await(&1, pids -- [first]))
 
       _await ->
-        update_in(state.monitor, &BranchMonitor.read(&1, first))
+        update_in(state.errors, &UnreadErrors.read(&1, pid, first, outcome))
     end
   end
 
-  defp check_operation(state, _pid, fields)
+  defp check_operation(state, _lineage, fields)
        when is_map_key(fields, :finish) or is_map_key(fields, :restart),
-       do: warn(state, BranchMonitor.unread_exceptions(state.monitor))
+       do: warn_of_unread(state)
 
-  defp check_operation(state, pid, fields) do
-    lineage = Branches.lineage(state.branches, pid)
-
+  defp check_operation(state, lineage, fields) do
     state
     |> warn(BranchMonitor.missed_signal(state.monitor, lineage, fields))
     |> warn(BranchMonitor.outer_handle(state.monitor, lineage, fields))
   end
+
+  defp warn_of_unread(state), do: warn(state, UnreadErrors.warnings(state.errors))
 
   defp warn(state, warnings) do
     Enum.reduce(warnings, state, fn {reason, message}, state ->
