@@ -131,6 +131,19 @@ def test_a_branch_cleans_up_after_a_cancellation(app):
     assert app.language == "rust" or run.names("ended") == ["r/work/unlock"]
 
 
+def slow_to_cancel():
+    return child("a", catch(sleep("z", DAY)), shielded(sleep("never", DAY)))
+
+
+@pytest.mark.parametrize("work", [child("a", sleep("z", DAY)), slow_to_cancel()], ids=["prompt", "slow"])
+def test_a_loser_cleans_up_after_its_child(app, work):
+    loser = [catch(work), shielded(step("unlock", ms=200))]
+    run = app.start(race("r", work=loser, stop=[signal("stop")]))
+    run.waits("r/work/a").signal("stop")
+    run.reaches("completed")
+    assert run.names("ended") == ([] if app.language == "rust" else ["r/work/unlock"])
+
+
 def test_an_undo_waits_for_a_step_that_ignores_its_stop(app):
     run = app.start(parallel([step("a", ms=8000, value=1, undo={})], [signal("go"), fail("NO")]))
     run.logs("a").signal("go")

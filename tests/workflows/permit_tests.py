@@ -132,3 +132,43 @@ def test_a_purge_returns_the_permits_of_running_steps(app, key):
     holder = app.start(slot, step("a", until=key, limit=own)).logs("a")
     app.cli("purge", "--type", "Script", "--key", holder.id, "--yes")
     assert app.start(slot, step("a", limit=own)).result() == [None, None]
+
+
+@pytest.mark.parametrize("deployed", ["v1", "v2"])
+def test_a_run_warns_if_new_code_holds_a_released_permit(app, key, deployed):
+    early = version(v1=[RELEASE], v2=[])
+    run = app.start(limit("slot", key, concurrency=1), early, signal("go"), step("a"), signal("b"))
+    run.suspends("go")
+    app.deploy(deployed)
+    run.signal("go")
+    warnings = run.suspends("b").state().get("warnings", [])
+    assert [it["reason"] for it in warnings] == ["PERMIT_RELEASED"] * (deployed == "v2")
+
+
+def test_a_renamed_limit_does_not_wait_for_its_own_permit(app, key):
+    slot = version(v1=[limit("old", key, concurrency=1)], v2=[limit("new", key, concurrency=1)])
+    holder = app.start(slot, step("a"), signal("go")).suspends("go")
+    waiter = app.start(slot, step("a"), signal("go")).suspends("old")
+    app.deploy("v2")
+    for run in holder, waiter:
+        run.signal("go")
+    for run in holder, waiter:
+        run.reaches("completed")
+        assert run.names() == ["a"]
+
+
+def test_a_limit_can_move_to_a_step(app, key):
+    limited = step("a", limit={"key": key, "concurrency": 1})
+    slot = version(v1=[limit("slot", key, concurrency=1)], v2=[])
+    run = app.start(slot, signal("go"), limited).suspends("go")
+    app.deploy("v2")
+    run.signal("go")
+    run.reaches("completed")
+
+
+def test_a_run_that_waits_for_its_own_permit_is_blocked_until_it_releases_it(app, key):
+    fix = version(v1=[], v2=[RELEASE])
+    run = app.start(limit("slot", key, concurrency=1), fix, limit("again", key, concurrency=1))
+    assert "holds all permits" in run.reaches("blocked")["blocked"]["message"]
+    app.deploy("v2")
+    run.reaches("completed")

@@ -366,3 +366,11 @@ def test_a_clean_up_that_sleeps_past_the_end_of_the_run_gets_a_warning(app):
     run = app.start(race("r", work=loser, quick=[step("a")]))
     [warning] = run.reaches("completed")["warnings"]
     assert "r/work/pause" in warning["message"]
+
+
+def test_a_run_warns_of_a_loser_whose_undo_cannot_run(app, key):
+    slow = call("a", f"Ledger/{key}/first", undo="subtract")
+    run = app.start(race("r", work=[slow], stop=[signal("stop")]))
+    run.waits("r/work/a").signal("stop")
+    [warning] = run.reaches("completed")["warnings"]
+    assert "r/work/a" in warning["message"]

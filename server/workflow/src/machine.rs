@@ -22,6 +22,7 @@ pub(crate) mod limiter;
 mod matching;
 pub(crate) mod operations;
 mod order;
+mod own_permits;
 mod pacing;
 mod permits;
 mod receiving;

@@ -18,9 +18,9 @@ use super::{
     host::HostLink,
     idle::{self, Divergence},
     last_request::{LastRequest, warn_of_clean_up},
-    lifecycle, matching,
+    lifecycle, matching, own_permits,
     pacing::Pacing,
-    permits::{self, HoldAndWait},
+    permits::{self, ExpectedReleases, HoldAndWait},
     reports,
     request::{self, has_capacity, identify, is_journal_full},
     routing::{Route, route},
@@ -65,6 +65,7 @@ pub(super) struct Execution {
     kept_request: KeptRequest,
     divergence: Divergence,
     hold_and_wait: HoldAndWait,
+    expected_releases: ExpectedReleases,
     /// The end that is due. Running steps finish first, because they would be repeated otherwise.
     end: Option<End>,
 }
@@ -148,6 +149,7 @@ impl Execution {
             return self.host.on_idle(number, asked.request.foreign_wait, cx.now.tick);
         }
         self.host.on_activity(cx.now.tick);
+        self.expected_releases.on_request(&asked.request, state, &self.history);
         let attempts = &mut self.starter.attempts;
         match asked.request.request {
             Some(Request::Watch(_)) => attempts.watch(cx, &mut self.host, name, index),
@@ -183,7 +185,8 @@ impl Execution {
             }
             Some(Request::Finish(_) | Request::Restart(_)) => {
                 self.has_returned = true;
-                self.last_request = Some(LastRequest(asked.request));
+                self.last_request =
+                    Some(LastRequest { request: asked.request, received_at: cx.now.tick });
             }
             _ if self.kept_request.has_name(name) => self.compensation.wait(index, false),
             _ => {
@@ -279,6 +282,7 @@ impl Execution {
         asked: Asked,
         stop: Option<Stop>,
     ) {
+        own_permits::release_moved(cx, state, &self.history, &asked.request);
         let mut pending = match request::admit(cx, state, &asked.request, stop) {
             Ok(pending) => pending,
             Err(blocked) => return self.block(blocked),
@@ -340,6 +344,9 @@ impl Execution {
             return Some(End::Yielded);
         }
         self.divergence.report(cx, state, &self.history);
+        if self.end.is_none() && self.deferred.first().is_none() && self.tentative.is_empty() {
+            self.expected_releases.check(cx, state, &self.history, &mut self.host);
+        }
         self.host.repeat_quick_check(cx);
         if !self.starter.attempts.has_own() && self.end.is_none() {
             self.end = self.check_idle(cx, state);
@@ -429,8 +436,12 @@ impl Execution {
             self.tentative.add_winner(request.name, winner, self.history.position(), cx.now.tick);
         } else if has_continued && self.confirm(cx, state) {
             self.has_progressed = true;
-        } else if let Some(last) = self.last_request.take_if(|_| {
-            !LastRequest::awaits_clean_up(cx, state, (&self.history, &mut self.host, &self.pacing))
+        } else if let Some(last) = &self.last_request
+            && last.end_overdue_loser(cx, state, &self.history)
+        {
+            self.has_progressed = true;
+        } else if let Some(last) = self.last_request.take_if(|last| {
+            !last.awaits_clean_up(cx, state, (&self.history, &mut self.host, &self.pacing))
         }) {
             self.status.store(cx, state);
             self.end =
@@ -475,6 +486,10 @@ impl Execution {
         if !self.is_dry_run && self.hold_and_wait.check(cx, state, &mut self.history) {
             return None;
         }
+        if !self.is_dry_run && own_permits::reuse(cx, state, &self.history) {
+            self.sync(cx, state);
+            return None;
+        }
         let awaits_permit = permits::awaited_in_replay(state, &self.history).is_some();
         let mismatch = self.mismatch().filter(|_| !awaits_permit);
         if let Some(problem) = mismatch.or_else(|| self.compensation.problem(state, &self.history))
@@ -485,7 +500,8 @@ impl Execution {
         if self.history.is_replayed() {
             self.status.store(cx, state);
         }
-        let end = End::of_idle(cx, state, silent_ms).filter(|_| !has_detached);
+        let is_ending = self.last_request.as_ref().is_some_and(|it| it.is_recent(cx.now.tick));
+        let end = End::of_idle(cx, state, silent_ms).filter(|_| !has_detached && !is_ending);
         let end =
             end.map(|end| if self.is_dry_run { end } else { idle::unless_stalled(state, end) });
         self.has_progressed |= matches!(end, Some(End::Suspended)) || !idle::may_block_again(state);
@@ -493,7 +509,7 @@ impl Execution {
     }
 
     pub(super) fn mismatch(&self) -> Option<Box<Blocked>> {
-        let new = self.deferred.first().or(self.last_request.as_ref().map(|it| &it.0));
+        let new = self.deferred.first().or(self.last_request.as_ref().map(|it| &it.request));
         self.divergence.mismatch(&self.history, new)
     }
 

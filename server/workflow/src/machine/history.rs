@@ -220,6 +220,12 @@ impl History {
         self.known.get(name)
     }
 
+    /// Returns true if the journal has the permit of this limit, and the function has not received it yet.
+    pub(super) fn has_grant(&self, name: &str) -> bool {
+        let outcome = self.get(name).and_then(|it| it.outcome.as_deref());
+        outcome.is_some_and(|it| it.kind == Some(Kind::Limit) && it.error.is_none())
+    }
+
     /// Records that a request waits for a known operation.
     pub(super) fn wait(&mut self, name: &str, index: u32) {
         let Some(known) = self.known.get_mut(name) else { return };

@@ -10,7 +10,7 @@ use super::{
     host::HostLink,
     lifecycle,
     matching::explain_fork,
-    permits,
+    own_permits, permits,
     request::{END_LABEL, code_changed, describe},
 };
 use crate::{
@@ -86,6 +86,9 @@ impl Divergence {
 
 /// Replaces a suspension from which nothing would wake the run.
 pub(super) fn unless_stalled(state: &RunState, end: End) -> End {
+    if let Some(blocked) = own_permits::deadlock(state) {
+        return End::Blocked(blocked);
+    }
     if !state.waiting.0.is_empty() || state.next_due().is_some() {
         return end;
     }

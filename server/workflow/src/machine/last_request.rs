@@ -3,6 +3,7 @@
 use callboard_proto::host::v1::{
     WorkflowFinish, WorkflowRequest, workflow_finish::Outcome, workflow_request::Request,
 };
+use callboard_types::Tick;
 
 use super::{
     compensation::{self, Compensation},
@@ -10,6 +11,7 @@ use super::{
     history::History,
     host::HostLink,
     lifecycle,
+    operations::Outcome as OperationOutcome,
     pacing::Pacing,
 };
 use crate::{
@@ -22,15 +24,50 @@ use crate::{
 
 /// How long a stopped branch has to request its clean-up, in milliseconds.
 const REACTION_WAIT_MS: u64 = 5_000;
+/// How long the end of a function waits for the calls and children that have lost a race, in milliseconds.
+const LOSER_WAIT_MS: u64 = 500;
 
 /// It waits until the replay is complete.
 #[derive(Debug)]
-pub(super) struct LastRequest(pub(super) WorkflowRequest);
+pub(super) struct LastRequest {
+    pub(super) request: WorkflowRequest,
+    pub(super) received_at: Tick,
+}
 
 impl LastRequest {
-    /// Returns true while lost or cancelled branches may still clean up with shielded operations.
-    /// Sleeps, signals, children and stopped calls do not count, because they could keep the run from ever ending.
+    /// Returns true while the request may wait for a loser. Nothing would wake a suspended run at the end of that time.
+    pub(super) fn is_recent(&self, now: Tick) -> bool {
+        now.millis_after(self.received_at) < LOSER_WAIT_MS
+    }
+
+    fn is_failure(&self, state: &RunState) -> bool {
+        let Some(Request::Finish(finish)) = &self.request.request else {
+            return state.error.is_some();
+        };
+        state.error.is_some() || matches!(finish.outcome, Some(Outcome::Failure(_)))
+    }
+
+    /// Ends a call or a child that keeps the loser of a race from its clean-up. Returns false if there is none.
+    /// One with an `undo` stays, because a cancellation can still arrive, and would need its outcome.
+    pub(super) fn end_overdue_loser(
+        &self,
+        cx: &mut Context<'_>,
+        state: &mut RunState,
+        history: &History,
+    ) -> bool {
+        if self.is_recent(cx.now.tick) || self.is_failure(state) {
+            return false;
+        }
+        let overdue = state.waiting.iter().position(|it| has_lost(it, history) && !it.undo);
+        let Some(at) = overdue else { return false };
+        state.waiting.end(cx, at, OperationOutcome::Uncertain(Stop::Abandoned.error()));
+        true
+    }
+
+    /// Returns true while lost or cancelled branches may still clean up with shielded operations. Their shielded sleeps,
+    /// signals and children do not count, because they could keep the run from ever ending.
     pub(super) fn awaits_clean_up(
+        &self,
         cx: &mut Context<'_>,
         state: &RunState,
         (history, host, pacing): (&History, &mut HostLink, &Pacing),
@@ -39,8 +76,11 @@ impl LastRequest {
             return false;
         }
         let is_stopped = |name: &str| state.cancelled || history.is_loser(name);
+        let is_recent = self.is_recent(cx.now.tick);
         let is_awaited = |it: &Pending| match it.kind {
             Kind::Step => true,
+            // The compensation of a cancelled run would wait for them anyway.
+            Kind::Call | Kind::Child if it.stop.is_some() => state.cancelled || is_recent,
             Kind::Call | Kind::Limit => it.stop.is_none(),
             _ => false,
         };
@@ -58,7 +98,10 @@ impl LastRequest {
         state: &mut RunState,
         (history, host, compensation): (&History, &mut HostLink, &mut Compensation),
     ) -> Option<End> {
-        let WorkflowRequest { index, request, .. } = self.0;
+        if !self.is_failure(state) {
+            warn_of_unfinished_loser(cx, state, history);
+        }
+        let WorkflowRequest { index, request, .. } = self.request;
         let is_cut_short =
             |it: &&Pending| it.shielded && it.stop.is_none() && !it.is_compensation();
         let cut_short = state.waiting.iter().find(is_cut_short).map(|it| it.name.clone());
@@ -87,6 +130,23 @@ impl LastRequest {
         compensation.wait(index, has_ended);
         None
     }
+}
+
+/// Returns true for a call or a child that a race has stopped.
+fn has_lost(pending: &Pending, history: &History) -> bool {
+    matches!(pending.kind, Kind::Call | Kind::Child)
+        && pending.stop.is_some()
+        && history.is_loser(&pending.name)
+}
+
+fn warn_of_unfinished_loser(cx: &mut Context<'_>, state: &mut RunState, history: &History) {
+    let unfinished = state.waiting.iter().find(|it| has_lost(it, history));
+    let Some(Pending { kind, name, .. }) = unfinished else { return };
+    let text = format!(
+        "the function has ended before the {kind} {name:?}, which has lost a race. It may still take effect, and neither \
+         its `undo` nor the clean-up of its branch will run"
+    );
+    lifecycle::warn(cx, state, "STEP_NOT_AWAITED", text);
 }
 
 /// Warns that the end of the function has stopped or refused a shielded operation.

@@ -1,9 +1,11 @@
 //! Keeps a run's permits from stalling that run or others.
 
+use std::collections::BTreeSet;
+
 use callboard_proto::host::v1::{WorkflowRequest, workflow_request::Request};
 use callboard_types::limits;
 
-use super::{history::History, lifecycle::warn};
+use super::{history::History, host::HostLink, lifecycle::warn};
 use crate::{
     context::Context,
     journal::Kind,
@@ -47,6 +49,52 @@ pub(super) fn awaited_in_replay<'a>(state: &'a RunState, history: &History) -> O
     let is_requested = |it: &Pending| history.get(&it.name).is_some_and(|it| it.is_requested);
     let mut limits = state.waiting.iter().filter(|it| it.kind == Kind::Limit);
     limits.find(|it| (it.in_replay || !it.ordered) && is_requested(it))
+}
+
+/// The limits whose permits an earlier execution has released, and this one has not.
+#[derive(Debug, Default)]
+pub(super) struct ExpectedReleases(BTreeSet<String>);
+
+impl ExpectedReleases {
+    pub(super) fn on_request(
+        &mut self,
+        request: &WorkflowRequest,
+        state: &RunState,
+        history: &History,
+    ) {
+        let name = &request.name;
+        // Format 1 has no names of permits.
+        let has_names = state.permit_tickets.len() == state.permits.len();
+        if matches!(request.request, Some(Request::Release(_))) {
+            self.0.remove(name);
+        } else if is_limit(request)
+            && has_names
+            && history.has_grant(name)
+            && !state.permit_tickets.contains_key(name)
+        {
+            self.0.insert(name.clone());
+        }
+    }
+
+    /// Warns if the function has passed the whole journal, and still counts on one of these permits.
+    pub(super) fn check(
+        &mut self,
+        cx: &mut Context<'_>,
+        state: &mut RunState,
+        history: &History,
+        host: &mut HostLink,
+    ) {
+        let Some(name) = self.0.first() else { return };
+        let has_passed = history.is_replayed() && history.order.first_unreleased().is_none();
+        if state.error.is_none() && has_passed && host.await_reaction(cx) {
+            let text = format!(
+                "the run has already released the permit of {name:?}, but its code now holds it for longer, so the limit \
+                 can be exceeded. To acquire the permit again, give this `limit` a new name"
+            );
+            warn(cx, state, "PERMIT_RELEASED", text);
+            self.0.clear();
+        }
+    }
 }
 
 /// Breaks the deadlock of a replay that waits for a permit, while a branch that holds one waits for the replay.
