@@ -135,3 +135,38 @@ async def a_later_wait_precedes_only_a_loser(form: str) -> None:
         await run.signal("vote", 2)
         expected = ([1, 2] if form == "no race" else [2, 1], ["OVERLAPPING_WAITS"])
         assert (await run.result(), await _warnings(run)) == expected
+
+
+@pytest.mark.parametrize("pause", [False, True])
+async def a_task_finishes_its_clean_up_although_its_parent_cancels_it(pause: bool) -> None:
+    deleted: list[str] = []
+
+    async def server(wf: Workflow) -> None:
+        try:
+            await wf.signal("stop")
+        finally:
+            await wf.shielded().step("stop server", lambda: deleted.append("server"))
+            if pause:
+                await wf.shielded().sleep("pause", 3600)
+            await wf.shielded().step("delete disk", lambda: deleted.append("disk"))
+
+    @workflow
+    async def rent(wf: Workflow, _: None) -> None:
+        task = asyncio.create_task(server(wf.scope("server")))
+        await asyncio.sleep(0)
+        try:
+            await wf.signal("done")
+        finally:
+            await wf.shielded().now("cancelled")
+            task.cancel()
+            await asyncio.wait([task])
+
+    async with TestNode(rent) as node:
+        run = rent.ref(node.client, "r")
+        await run.start()
+        await _waits_for(run, "done")
+        await run.cancel()
+        with pytest.raises(CallError, match="RUN_CANCELLED"):
+            await run.result()
+        assert await _warnings(run) == ["STEP_NOT_AWAITED"] * pause
+    assert deleted == (["server"] if pause else ["server", "disk"])

@@ -6,18 +6,18 @@ import enum
 import itertools
 import sys
 from collections import defaultdict
-from dataclasses import dataclass
-from datetime import datetime, timezone
+from dataclasses import dataclass, field
+from datetime import date, datetime, timezone
 from decimal import Decimal
 from pathlib import Path
 from typing import Any, NamedTuple
-from uuid import UUID
+from uuid import UUID, uuid4
 from zoneinfo import ZoneInfo
 
 import pytest
 from google.protobuf.duration_pb2 import Duration
 from google.protobuf.wrappers_pb2 import DoubleValue, Int64Value
-from pydantic import BaseModel, ValidationError
+from pydantic import BaseModel, Field, ValidationError, field_serializer, field_validator
 
 from callboard import (
     ActorError,
@@ -89,6 +89,75 @@ def a_declared_type_can_hold_messages_or_none() -> None:
     cases: list[Any] = [(Duration, None), (Duration | None, Duration()), (list[Receipt], [RECEIPT])]
     for kind, value in cases:
         assert StepCodec(kind).decode(StepCodec(kind).encode(value)) == value
+
+
+class Price(BaseModel):
+    cents: int
+    exact: Decimal
+    card: str
+
+    @field_validator("cents", "exact")
+    @classmethod
+    def from_dollars(cls, value: Any) -> Any:
+        return value * 100
+
+    @field_serializer("card")
+    def mask(self, card: str) -> str:
+        return card[-2:]
+
+
+@dataclass
+class Fee:
+    cents: int
+
+    def __post_init__(self) -> None:
+        self.cents *= 100
+
+
+@pytest.mark.parametrize("is_declared", [False, True])
+def a_result_is_not_converted_a_second_time(is_declared: bool) -> None:
+    codec = StepCodec(list[Price] if is_declared else None)
+    stored = codec.encode([Price(cents=2, exact=Decimal(3), card="secret42")])
+    assert dict(codec.decode(stored)[0]) == {"cents": 200, "exact": 300, "card": "42"}
+    assert b"secret" not in stored.data
+    codec = StepCodec(Fee if is_declared else None)
+    assert codec.decode(codec.encode(Fee(2))).cents == 200
+
+
+@dataclass
+class Line:
+    id: UUID = field(default_factory=uuid4)
+
+
+class Order(BaseModel):
+    lines: list[Line] = Field(default_factory=list)
+    day: date = Field(default_factory=date.today)
+    tags: list[str] = Field(default_factory=lambda: ["new"])
+
+
+@pytest.mark.parametrize(
+    ("given", "unstable"),
+    [
+        ({}, ["Order.day"]),
+        ({"day": "2030-01-02", "lines": [{}]}, ["Line.id"]),
+        ({"day": "2030-01-02", "lines": [{"id": str(UUID(int=1))}]}, []),
+    ],
+)
+async def a_generated_default_gets_a_warning(given: Any, unstable: list[str]) -> None:
+    placed = Signal("placed", Order)
+
+    @workflow(signals=[placed])
+    async def shop(wf: Workflow, _: Order) -> None:
+        await wf.signal(placed)
+
+    stable = {"day": "2030-01-02"}
+    async with TestNode(shop) as node:
+        for key, (first, second) in {"input": (given, stable), "signal": (stable, given)}.items():
+            run = node.client.ref("shop", key)
+            await run.call("signalWithStart", {"signal": "placed", "input": first, "value": second})
+            await run.call("result")
+            warnings = (await run.call("status")).get("warnings", [])
+            assert [it["message"].split()[2] for it in warnings] == unstable
 
 
 def a_declared_type_reads_the_result_of_a_renamed_class() -> None:

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Any
 
 import pytest
-from pydantic import BaseModel
+from pydantic import BaseModel, Field, PrivateAttr
 
 from callboard import ActorError, CallError, Code, RetryPolicy, Workflow, workflow
 from callboard.testing import TestNode
@@ -117,6 +117,29 @@ async def collected_errors(wf: Workflow) -> None:
         await tasks[0]
     with pytest.raises(ActorError):
         await asyncio.gather(*tasks[1:])
+
+
+class Quote(BaseModel):
+    cost: int = Field(0, exclude=True)
+    _source: str = PrivateAttr("")
+
+
+def _quote(cost: int, source: str) -> list[Quote]:
+    quote = Quote(cost=cost)
+    quote._source = source
+    return [quote]
+
+
+async def excluded_field(wf: Workflow) -> None:
+    await wf.step("quote", _quote, 150, "")
+
+
+async def private_field(wf: Workflow) -> None:
+    await wf.step("quote", lambda: _quote(0, "secret"))
+
+
+async def hidden_defaults(wf: Workflow) -> None:
+    await wf.step("quote", _quote, 0, "")
 
 
 async def changed_receiver(wf: Workflow) -> None:
@@ -226,6 +249,9 @@ WARNINGS = {
     collected_errors: "",
     changed_receiver: "ARGUMENTS_CHANGED: .*'pay' has changed its Cart.*",
     harmless_receivers: "",
+    excluded_field: "FIELD_NOT_STORED: .*'quote'.*Quote.cost;.*",
+    private_field: "FIELD_NOT_STORED(?!.*secret).*Quote._source;.*",
+    hidden_defaults: "",
     unfinished_generator: "",
     step_without_await: "STEP_NOT_AWAITED: .*wf.step.*'mail'.*",
     sleep_without_await: "STEP_NOT_AWAITED: .*wf.sleep.*'trial'.*",

@@ -10,7 +10,7 @@ from collections.abc import Callable, Coroutine
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
-from . import foreignwaits, turnresults
+from . import cleanups, foreignwaits, turnresults
 from .attempts import Attempts, HostedAttempt
 from .branches import OWNER, RACED, Branches, outside
 from .codec import Codec, fill_payload
@@ -25,6 +25,7 @@ from .sortedsets import with_stable_order
 from .stacktraces import stack_trace
 from .streamcalls import StreamCalls
 from .turnprotocols import Link
+from .unstablefields import find_generated
 from .workflowdef import WorkflowDef
 from .workflowfailure import describe_failure
 from .workflowstep import ATTEMPT, StepBody, derive_key, describe_exception
@@ -54,12 +55,6 @@ class _Operation:
     retry: RetryPolicy | None = None
     #: The attempt whose end the request reports.
     reported: HostedAttempt | None = None
-
-
-def decode(codec: Codec[T], payload: Payload) -> T:
-    """Decodes a payload that may be empty. Raises `PayloadError`."""
-    value: T = with_stable_order(codec.decode(payload)) if payload.content_type else codec.missing()
-    return value
 
 
 class Execution:
@@ -122,6 +117,19 @@ class Execution:
             fill_payload(payload, codec, value)
         return self.check_size(payload)
 
+    def decode(self, codec: Codec[T], payload: Payload, subject: str) -> T:
+        """Decodes a payload that may be empty. Raises `PayloadError`."""
+        if not payload.content_type:
+            return codec.missing()
+        value: T = with_stable_order(codec.decode(payload))
+        if path := find_generated(value, lambda: codec.decode(payload)):
+            self.warn(
+                "UNSTABLE_DEFAULT",
+                f"the field {path} of {subject} gets a new default in every replay; let the "
+                "sender set it, or generate it in a step",
+            )
+        return value
+
     def check_size(self, payload: Payload) -> Payload:
         """Returns the payload. Raises ValueError if it is too large to send."""
         if 0 < (limit := self._link.payload_bytes_max) < (size := len(payload.data)):
@@ -148,6 +156,8 @@ class Execution:
             # If an earlier operation was just cancelled, the node must learn of that first.
             await self._branches.defer()
         await self.check_usable(request.name)
+        if request.name:
+            cleanups.check_postponed(request, self.warn)
         self._check_branch(request)
         if signal:
             request.signal.may_follow_loser = self._signals.begin(request.name, signal)
@@ -163,7 +173,7 @@ class Execution:
         has_value = False
         try:
             with self._branches.receivers.watch(request.name, body and body.function):
-                response = await outcome
+                response = await cleanups.await_outcome(request, outcome, self._may_postpone)
             has_value = response.HasField("value")
         except asyncio.CancelledError:
             if request.name and not request.HasField("patch") and not self._ended.is_set():
@@ -263,6 +273,10 @@ class Execution:
             response.add_done_callback(lambda _: self._end(result))
             self._is_blocked = True
 
+    def _may_postpone(self) -> bool:
+        """A cancellation by a native timer must block the run instead."""
+        return not self._ended.is_set() and not self._branches.foreign_cause
+
     def _abandon(self, name: str) -> None:
         request = pb.WorkflowRequest(name=name, abandon=pb.WorkflowEmpty())
         self._check_branch(request)
@@ -278,7 +292,7 @@ class Execution:
         definition = self.definition
         assert definition.function is not None, "the host has checked it"
         try:
-            argument = decode(definition.input, self._turn.payload)
+            argument = self.decode(definition.input, self._turn.payload, "the input")
         except PayloadError as error:
             return TurnResult(error=turnresults.bad_argument(definition.name, error).to_proto())
         finish = pb.WorkflowFinish()

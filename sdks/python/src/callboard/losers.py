@@ -24,6 +24,9 @@ class BranchTask(NumberedTask):
     creator: BranchTask | None = None
     #: True if the function has deliberately left an operation's error to `as_completed`.
     is_collected = False
+    #: True once the node has stopped one of the task's operations.
+    is_stopped = False
+    has_postponed_cancel = False
     _is_read = False
     _is_read_by_function = False
 

@@ -85,7 +85,7 @@ class StepCodec:
             decoded = self._codec.decode(payload)
         except PayloadError:  # Corrected code can read the result without repeating the step.
             return payload
-        details = valuedetails.find(value, decoded, typedvalues.split)
+        details = valuedetails.find(value, decoded, typedvalues.split, payload.data)
         return _wrap(details, jsontext.loads(payload.data)) if details else payload
 
 

@@ -132,7 +132,8 @@ def _split_encoded(value: Any, sort: bool) -> tuple[Any, Any]:
     plain = converter.write(value)
     if not sort and hasattr(kind, "model_fields"):
         decoded = converter.read(plain)
-        if type(decoded) is kind and (details := valuedetails.find(value, decoded, split)):
+        text = jsontext.text(plain)
+        if type(decoded) is kind and (details := valuedetails.find(value, decoded, split, text)):
             return plain, [name_of(kind), None, details]
     return plain, name_of(kind)
 

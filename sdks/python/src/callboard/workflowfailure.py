@@ -13,7 +13,7 @@ from .protocol.callboard.host.v1.host_pb2 import TurnResult
 from .stacktraces import stack_trace
 from .workflowstep import describe_exception
 
-_STOPS = ("OPERATION_STOPPED", "RUN_CANCELLED")
+STOPS = ("OPERATION_STOPPED", "RUN_CANCELLED")
 
 
 def describe_failure(error: BaseException) -> tuple[pb.WorkflowFinish, TurnResult]:
@@ -61,7 +61,7 @@ def failed_operation(error: BaseException) -> str:
 
 
 def _is_stop(error: BaseException | None) -> bool:
-    return isinstance(error, CallError) and error.reason in _STOPS
+    return isinstance(error, CallError) and error.reason in STOPS
 
 
 def _main_cause(error: BaseException) -> BaseException:

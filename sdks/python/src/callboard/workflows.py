@@ -19,7 +19,7 @@ from .declarations import CallHistory, Tool
 from .decorators import annotation
 from .definition import ActionDef, Rep, Req, RetryPolicy
 from .errors import CallError
-from .execution import Execution, decode
+from .execution import Execution
 from .ids import ActorId
 from .protocol.callboard.host.v1 import workflow_pb2 as pb
 from .protocol.callboard.type.v1.type_pb2 import Payload
@@ -30,6 +30,7 @@ from .stepvalues import StepCodec, fingerprint
 from .streams import StreamType, stream_name
 from .streamwriter import StreamWriter
 from .times import millis, to_millis
+from .unstablefields import find_unstored
 from .workflowdef import Duration, Signal, WorkflowDef
 from .workflowoptions import Limit, Received, StepOptions
 from .workflowstep import ATTEMPT, STEP, Attempt, StepBody
@@ -136,15 +137,21 @@ class Workflow:
 
         def encode(value: object) -> Payload:
             try:
-                return execution.check_size(codec.encode(value))
+                payload = execution.check_size(codec.encode(value))
             except ValueError:
-                plain = execution.check_size(codec.encode(value, details=False))
-            execution.warn(
-                "FIELD_NOT_STORED",
-                f"the result of step {name!r} is too large to keep its time zones, subclasses and "
-                "unset fields; return less",
-            )
-            return plain
+                payload = execution.check_size(codec.encode(value, details=False))
+                execution.warn(
+                    "FIELD_NOT_STORED",
+                    f"the result of step {name!r} is too large to keep its time zones, subclasses "
+                    "and unset fields; return less",
+                )
+            if path := find_unstored(value, lambda: codec.decode(payload)):
+                execution.warn(
+                    "FIELD_NOT_STORED",
+                    f"the result of step {name!r} has lost the excluded or private field {path}; "
+                    "return it in an ordinary field",
+                )
+            return payload
 
         def compensate(order: pb.UndoOperation) -> tuple[pb.WorkflowRequest, StepBody]:
             value = order.value
@@ -189,7 +196,9 @@ class Workflow:
         response = await self._request(declared.name, signal=wait)
         if response.HasField("timed_out"):
             return None
-        return Received(decode(declared.codec, response.value), response.sender or None)
+        subject = f"the signal {declared.name!r}"
+        value = self._execution.decode(declared.codec, response.value, subject)
+        return Received(value, response.sender or None)
 
     def write_stream(self, stream_type: StreamType | str, key: str) -> StreamWriter:
         """Returns a writer to a resumable stream, inside the body of a step. A repeated step
@@ -303,7 +312,8 @@ class Workflow:
         if undo is not None:
             self._execution.compensations[self._prefix + name] = compensate
         fields = {kind: self._encode_call(call), "has_undo": undo is not None}
-        return decode(codec, (await self._request(name, None, **fields)).value)
+        response = await self._request(name, None, **fields)
+        return self._execution.decode(codec, response.value, f"the result of {name!r}")
 
     def _encode_call(self, call: Call[Any]) -> pb.CallOperation:
         if other := call.describe().options.keys() - {"metadata"}:

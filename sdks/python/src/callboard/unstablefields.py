@@ -1,0 +1,94 @@
+"""Finds the fields that a replay does not see as the first execution did."""
+
+from __future__ import annotations
+
+import dataclasses
+import functools
+from collections.abc import Callable, Iterator
+from datetime import date
+from typing import Any, NamedTuple
+
+from .errors import PayloadError
+from .valuedetails import is_model, parts_of
+
+_CLASSES_CACHED_MAX = 1_024
+_PLAIN = (type(None), str, int, float, bool)
+_EMPTY_FACTORIES = (list, dict, set, tuple, frozenset, str, int)
+
+_Path = tuple[Any, ...]
+
+
+class _Fields(NamedTuple):
+    #: The fields with a default factory that may return a new value each time.
+    generated: tuple[str, ...] = ()
+    #: The fields that a model's JSON lacks.
+    hidden: tuple[str, ...] = ()
+
+
+def find_generated(value: object, decode: Callable[[], object]) -> str | None:
+    """Names a field whose default differs when the value is decoded again."""
+    decode = functools.cache(decode)
+    for path, record in _records(value, ()):
+        for name in _fields_of(record.__class__).generated:
+            is_unset = is_model(record) and name not in record.model_fields_set
+            # Today's date changes only in a later replay.
+            is_today = is_unset and isinstance(getattr(record, name, None), date)
+            if is_today or _differs(record, _at(decode(), path), name):
+                return f"{type(record).__name__}.{name}"
+    return None
+
+
+def find_unstored(value: object, decode: Callable[[], object]) -> str | None:
+    """Names an excluded or private field of a model, whose value the decoded result lacks."""
+    decode = functools.cache(decode)
+    try:
+        for path, record in _records(value, ()):
+            for name in _fields_of(record.__class__).hidden:
+                if _differs(record, _at(decode(), path), name):
+                    return f"{type(record).__name__}.{name}"
+    except PayloadError:  # The function gets this error when it reads the result.
+        pass
+    return None
+
+
+@functools.lru_cache(_CLASSES_CACHED_MAX)
+def _fields_of(kind: Any) -> _Fields:
+    if dataclasses.is_dataclass(kind):
+        factories = {field.name: field.default_factory for field in dataclasses.fields(kind)}
+        return _Fields(_generated(factories))
+    fields = kind.model_fields
+    excluded = (name for name, field in fields.items() if field.exclude)
+    factories = {name: field.default_factory for name, field in fields.items()}
+    return _Fields(_generated(factories), (*excluded, *kind.__private_attributes__))
+
+
+def _generated(factories: dict[str, Any]) -> tuple[str, ...]:
+    return tuple(
+        name for name, it in factories.items() if callable(it) and it not in _EMPTY_FACTORIES
+    )
+
+
+def _records(value: Any, path: _Path) -> Iterator[tuple[_Path, Any]]:
+    if is_model(value) or dataclasses.is_dataclass(type(value)):
+        yield path, value
+    for key, part in parts_of(value).items():
+        if type(part) not in _PLAIN:
+            yield from _records(part, (*path, key))
+
+
+def _at(value: Any, path: _Path) -> object:
+    for key in path:
+        is_item = isinstance(value, (list, tuple)) and key in range(len(value))
+        value = value[key] if is_item else parts_of(value).get(key)
+    return value
+
+
+def _differs(record: object, other: object, name: str) -> bool:
+    value: Any = getattr(record, name, None)
+    # An object without its own equality, such as a lock or a client, is not data.
+    if value is not None and value.__class__.__eq__ is object.__eq__:
+        return False
+    try:
+        return bool(value != getattr(other, name, None))
+    except (TypeError, ValueError):  # An array compares item by item.
+        return False
