@@ -209,9 +209,9 @@ function unchanged(schema: Schema, value: unknown, name: string): unknown {
 
 /**
  * Returns the path of the first difference, or undefined if there is none. As in JSON, an undefined field equals a
- * missing one.
+ * missing one. @internal
  */
-function firstChange(before: unknown, after: unknown): string | undefined {
+export function firstChange(before: unknown, after: unknown): string | undefined {
   if (Object.is(before, after)) {
     return undefined;
   }

@@ -1,11 +1,13 @@
 /** Tests JavaScript's values, errors, timers and races on a node that replays after every operation. */
 import assert from "node:assert/strict";
+import { randomUUID } from "node:crypto";
 import { readFile } from "node:fs/promises";
 import { after, test } from "node:test";
 import { setImmediate, setTimeout as pause } from "node:timers/promises";
 
 import { create } from "@bufbuild/protobuf";
 import { DurationSchema, Int64ValueSchema } from "@bufbuild/protobuf/wkt";
+import { z } from "zod";
 
 import type { Workflow } from "@callboard/sdk";
 import { ActorError, Code, defineWorkflow, silentLogger } from "@callboard/sdk";
@@ -26,7 +28,9 @@ const rental = defineWorkflow({
     await wf.scope("last").signal("extend");
   },
 });
-const node = await TestNode.start({ workflows: [any, rental], alwaysReplay: true, logger: silentLogger });
+const Order = z.object({ id: z.string().default(() => randomUUID()), at: z.number().default(() => Date.now()), count: z.number().default(1) });
+const shop = defineWorkflow({ name: "Shop", input: Order, signals: { placed: Order }, run: async (wf) => void (await wf.signal("placed")) });
+const node = await TestNode.start({ workflows: [any, rental, shop], alwaysReplay: true, logger: silentLogger });
 after(() => node.stop());
 
 async function start(body: Body) {
@@ -37,6 +41,18 @@ async function start(body: Body) {
   const warnings = async () => ((await run.status()).warnings ?? []).map(({ reason }) => reason);
   return Object.assign(run, { waitsFor, warnings });
 }
+
+test("a default that a replay would generate again gets a warning", async () => {
+  const stable = { id: "a", at: 1 };
+  const cases = [[{ at: 1 }, stable, "the field id of the input"], [stable, { id: "a" }, 'the field at of the signal "placed"'], [stable, stable]] as const;
+  for (const [input, value, ...expected] of cases) {
+    const run = node.client.workflow(shop, randomUUID());
+    await run.start(input);
+    await run.signal("placed", value);
+    await run.result();
+    assert.deepEqual(((await run.status()).warnings ?? []).map(({ message }) => message.split(" gets ")[0]), expected);
+  }
+});
 
 test("a replay and an undo receive dates, maps and messages", async () => {
   const value = [new Uint8Array([1]).buffer, new Float32Array([NaN, 2]), new Date(5), new Map([[1n, new Set([Buffer.from("a")])]]), undefined, { a: undefined }, { $: ["Date", 1] }, [create(Int64ValueSchema, { value: 7n })]];

@@ -20,8 +20,9 @@ import { runAs, runOutside } from "../turn/unawaited-errors.js";
 import type { Attempt, AttemptReporter } from "./attempt.js";
 import type { BranchObserver } from "./branches.js";
 import { Branches } from "./branches.js";
-import type { HostedWorkflow } from "./definition.js";
+import type { HostedWorkflow, ValueType } from "./definition.js";
 import { describeError, restoreError, wireErrorOf } from "./error-classes.js";
+import { findGenerated } from "./generated-defaults.js";
 import { Workflow } from "./handle.js";
 import { mainCause } from "./unread-exceptions.js";
 import { asJson } from "./values.js";
@@ -117,6 +118,7 @@ export class WorkflowExecution implements BranchObserver {
       return error instanceof BrokenSchemaError ? this.fail(error) : this.#end(refused(badArgument(this.def.type, messageOf(error))));
     }
     this.#eager = eager;
+    this.checkDefaults("the input", this.def.spec.input, this.def.actions.run.input, this.spec.argument, input);
     this.branches.begin();
     void runAs({ actor: this.spec.actor, action: this.spec.action, branches: this.branches }, () => this.#run(input));
   }
@@ -281,6 +283,15 @@ export class WorkflowExecution implements BranchObserver {
       return codec.decode(value);
     } catch (error) {
       throw new TypeError(`A value cannot be decoded: ${messageOf(error)}`, { cause: error });
+    }
+  }
+
+  /** Warns if a schema has generated a part of `value`, which the codec has decoded from the payload. */
+  checkDefaults(subject: string, type: ValueType | undefined, codec: Codec<unknown, any>, payload: Payload | undefined, value: unknown): void {
+    const path = type !== undefined && "~standard" in type ? findGenerated(codec, payload, value) : undefined;
+    if (path !== undefined) {
+      const field = path === "" ? subject : `the field ${path.replace(/^\./, "")} of ${subject}`;
+      this.notice("UNSTABLE_DEFAULT", `${field} gets a new default in every replay; let the sender set it, or generate it in a step`, false);
     }
   }
 

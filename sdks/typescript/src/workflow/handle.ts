@@ -313,10 +313,19 @@ export class Workflow<Signals = AnySignals, Input = unknown, Status = unknown> {
     const outcome = this.#request(operation, { case: "signal", value }, (frame) => {
       const hasReceived = frame.response.case !== "timedOut";
       races.endWait(wait, hasReceived);
-      return hasReceived ? read(this.#valueOf(signalAction(this.#execution.def.spec, name).input, frame), frame) : undefined;
+      return hasReceived ? read(this.#signalValue(name, frame), frame) : undefined;
     });
     outcome.catch(() => races.endWait(wait, false));
     return new SignalPromise(outcome, wait);
+  }
+
+  #signalValue(name: string, frame: WorkflowResponse): unknown {
+    const { spec } = this.#execution.def;
+    const codec = signalAction(spec, name).input;
+    const value = this.#valueOf(codec, frame);
+    const type = spec.signals && Object.hasOwn(spec.signals, name) ? spec.signals[name] : undefined;
+    this.#execution.checkDefaults(`the signal "${name}"`, type, codec, frame.response.case === "value" ? frame.response.value : undefined, value);
+    return value;
   }
 
   #request<T>(operation: Operation, request: Request, read: (frame: WorkflowResponse) => T): Promise<T> {
