@@ -131,11 +131,22 @@ def test_a_branch_cleans_up_after_a_cancellation(app):
     assert app.language == "rust" or run.names("ended") == ["r/work/unlock"]
 
 
+def test_a_failure_does_not_drop_the_clean_up_of_a_sibling_silently(app):
+    sibling = [catch(signal("never")), shielded(step("unlock"))]
+    run = app.start(parallel(sibling, [signal("go"), fail("NO")]))
+    run.waits("never").signal("go")
+    warnings = [it["reason"] for it in run.reaches("failed").get("warnings", [])]
+    # Rust drops the sibling, and Elixir ends its process.
+    assert app.language in ("rust", "elixir") or run.names() or warnings == ["STEP_NOT_AWAITED"]
+
+
 def slow_to_cancel():
     return child("a", catch(sleep("z", DAY)), shielded(sleep("never", DAY)))
 
 
-@pytest.mark.parametrize("work", [child("a", sleep("z", DAY)), slow_to_cancel()], ids=["prompt", "slow"])
+@pytest.mark.parametrize(
+    "work", [child("a", sleep("z", DAY)), slow_to_cancel()], ids=["prompt", "slow"]
+)
 def test_a_loser_cleans_up_after_its_child(app, work):
     loser = [catch(work), shielded(step("unlock", ms=200))]
     run = app.start(race("r", work=loser, stop=[signal("stop")]))
@@ -177,6 +188,17 @@ def test_the_next_attempt_receives_the_checkpoint(app, key):
     for one in (run, quick):
         one.result()
         assert [it["checkpoint"] for it in one.events()] == [None, {"row": 7}]
+
+
+@pytest.mark.parametrize("force", [False, True])
+def test_a_retry_continues_from_the_checkpoint_unless_it_is_forced(app, force):
+    copy = version(v1=[step("a", checkpoint=7, fail="NO")], v2=[step("a")])
+    run = app.start(copy)
+    run.reaches("failed")
+    app.deploy("v2")
+    run.call("retry", {"force": force})
+    run.result()
+    assert [it["checkpoint"] for it in run.events()] == [None, None if force else 7]
 
 
 def test_signals_and_timers_keep_their_order_without_a_host(app):

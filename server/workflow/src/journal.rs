@@ -161,6 +161,9 @@ pub struct Entry {
     /// The entry of the run's latest error when the operation began.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) after_error: u64,
+    /// The last checkpoint of a step that has failed. A retry of the run continues from it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) checkpoint: Option<Box<Value>>,
 }
 
 impl Entry {

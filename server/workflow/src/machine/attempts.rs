@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// How long a cancelled step has to end before its operation does, in milliseconds.
-const CANCEL_GRACE_MS: u32 = 5_000;
+pub(super) const CANCEL_GRACE_MS: u32 = 5_000;
 /// The same if only that step delays the end of the run.
 const LAST_GRACE_MS: u32 = 500;
 /// How long the node waits for a report after the grace period, in milliseconds.

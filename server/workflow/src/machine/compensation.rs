@@ -61,10 +61,11 @@ impl Compensation {
         host: &mut HostLink,
     ) -> bool {
         let Some((index, has_function_ended)) = self.waiter else { return false };
-        if !have_operations_ended(state) {
+        if !have_operations_ended(state, history) {
             return false;
         }
         let response = match history.undo.next() {
+            None if has_function_ended && may_branches_react(cx, history, host) => return false,
             None if has_function_ended => None,
             None => return true,
             // The host learns of a compensation only when its function requests the operation.
@@ -91,7 +92,7 @@ impl Compensation {
     /// Returns the problem of an idle host that cannot run the next compensation.
     pub(super) fn problem(&self, state: &RunState, history: &History) -> Option<Box<Blocked>> {
         let undo = history.undo.next()?;
-        let is_due = self.has_waiter() && have_operations_ended(state);
+        let is_due = self.has_waiter() && have_operations_ended(state, history);
         (is_due && !is_requested(history, &undo.name)).then(|| missing(&undo.of))
     }
 }
@@ -113,8 +114,14 @@ fn step_key(cx: &mut Context<'_>, state: &mut RunState, history: &History, undo:
     String::new()
 }
 
-fn have_operations_ended(state: &RunState) -> bool {
-    state.waiting.iter().all(Pending::is_compensation) && !state.stragglers.delays_undo()
+fn have_operations_ended(state: &RunState, history: &History) -> bool {
+    let awaits_straggler = state.stragglers.delays_undo() && history.undo.next().is_some();
+    state.waiting.iter().all(Pending::is_compensation) && !awaits_straggler
+}
+
+/// Returns true while a branch that the failure has stopped may request a clean-up, of which the run must warn.
+fn may_branches_react(cx: &mut Context<'_>, history: &History, host: &mut HostLink) -> bool {
+    history.waiters_peak() > 1 && (host.may_react(cx) || history.peek().is_some())
 }
 
 fn is_requested(history: &History, name: &str) -> bool {
@@ -145,6 +152,12 @@ pub(super) fn begin(
     state.failed_from = Some(from);
     state.repair = Some(Box::new(repair));
     state.unblock();
+    if let Some(name) = &history.undo.added {
+        let text = format!(
+            "the `undo` of {name:?} has not run, because that operation began before a deploy added it. Compensate it by hand"
+        );
+        warn(cx, state, "UNDO_SKIPPED", text);
+    }
     cx.record(Entry::new(Event::Failing).with_error(error));
     state.waiting.stop(cx, Stop::Abandoned, |_| true);
 }

@@ -288,6 +288,8 @@ impl Execution {
             Err(blocked) => return self.block(blocked),
         };
         pending.after_error = self.history.errors.latest();
+        // Before a forced retry, the function may have removed the step's partial work.
+        pending.checkpoint = self.history.checkpoints.of(&pending).filter(|_| !state.forced);
         pending.in_replay = pending.kind == Kind::Limit
             && (!self.history.is_replayed() || self.history.order.is_reserved(&pending.name));
         if self.history.is_replayed() {
@@ -414,7 +416,7 @@ impl Execution {
             return false;
         }
         match (receiver, skippable) {
-            (_, Some(rank)) => self.history.order.remove(rank),
+            (_, Some(rank)) => matching::skip(cx, state, &mut self.history, rank),
             (Some(receiver), _) => receiver.receive(cx, state, &self.history),
             (None, None) => return self.pacing.release(cx, &mut self.history, &mut self.host),
         }

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
+    checkpoints::Checkpoints,
     errors::Errors,
     order::{Order, Rank},
     signals::Signals,
@@ -28,6 +29,8 @@ pub(super) struct Known {
     /// True once this execution has requested the operation.
     pub(super) is_requested: bool,
     pub(super) is_refused: bool,
+    /// True if the operation began without a compensation, and has not failed.
+    pub(super) lacks_undo: bool,
     /// True if the operation has ended after an error that a retry has discarded.
     pub(super) follows_retried_error: bool,
     /// True if the code must request the operation before it may begin a new one.
@@ -52,6 +55,7 @@ pub(super) struct History {
     pub(super) signals: Signals,
     /// The ids of the children that a retry continues, by the name of their operation.
     pub(super) retried_children: BTreeMap<String, String>,
+    pub(super) checkpoints: Checkpoints,
     pub(super) order: Order,
     pub(super) undo: UndoStack,
     pub(super) errors: Errors,
@@ -70,6 +74,8 @@ pub(super) struct History {
     races: BTreeMap<String, (String, Rank)>,
     /// The answer of each patch. Unlike other operations, a patch may be requested again.
     patches: BTreeMap<String, bool>,
+    /// The names of the patches that have chosen the new code.
+    new_patches: BTreeMap<Rank, String>,
     cancelled_at: Option<Rank>,
     failing_at: Option<Rank>,
     /// The entries of the decisions that the replay has not reached: races, a cancellation and a failure.
@@ -97,6 +103,7 @@ impl History {
     fn skip(&mut self, entry: &Entry) {
         let rank = Rank::of(self.len, entry);
         self.len += 1;
+        self.checkpoints.on_discarded(entry);
         if entry.kind == Some(Kind::Limit) && entry.ordered && !entry.is_optional {
             self.order.reserve(&entry.name, rank);
         } else if entry.has_received_signal() {
@@ -133,6 +140,7 @@ impl History {
             Event::Forked => {
                 self.signals = Signals::default();
                 self.retried_children.clear();
+                self.checkpoints = Checkpoints::default();
                 self.source = Some((entry.name, number));
             }
             Event::Blocked | Event::Retried | Event::Skipped => {}
@@ -156,7 +164,11 @@ impl History {
             self.races.insert(entry.name.clone(), (entry.target.clone(), rank));
             self.decide(rank);
         } else if entry.kind == Some(Kind::Patch) {
-            self.patches.insert(entry.name.clone(), entry.value == Some(Value::json(&true)));
+            let is_new = entry.value == Some(Value::json(&true));
+            self.patches.insert(entry.name.clone(), is_new);
+            if is_new && !entry.is_optional {
+                self.new_patches.insert(rank, entry.name.clone());
+            }
         }
         self.add(&entry);
         let known = self.known.get_mut(&entry.name).expect("the operation was just added");
@@ -190,6 +202,7 @@ impl History {
         if self.known.contains_key(&entry.name) {
             return false;
         }
+        self.checkpoints.remove(&entry.name);
         let kind = entry.kind.unwrap_or_default();
         let is_optional = matches!(kind, Kind::Limit | Kind::Patch)
             || entry.name.starts_with(UNDO_PREFIX)
@@ -204,6 +217,7 @@ impl History {
             arguments: entry.arguments.clone(),
             is_requested: false,
             is_refused: entry.refused,
+            lacks_undo: !entry.undo && entry.error.is_none(),
             follows_retried_error: entry.is_optional,
             is_required: !is_optional,
             ended: None,
@@ -297,10 +311,13 @@ impl History {
         self.unrequested.1 == 0
     }
 
-    /// Returns true if every name that the host has not used is a new operation that would not be refused.
+    /// Returns true if every name that the host has not used is a new operation, with no refusal and no checkpoint.
     pub(super) fn accepts_any_name(&self) -> bool {
         let is_closed = self.cancelled_at.or(self.failing_at).is_some();
-        self.unrequested.0 == 0 && self.races.is_empty() && !is_closed
+        self.unrequested.0 == 0
+            && self.races.is_empty()
+            && self.checkpoints.is_empty()
+            && !is_closed
     }
 
     pub(super) fn waiters_peak(&self) -> usize {
@@ -383,6 +400,12 @@ impl History {
 
     pub(super) fn patch(&self, name: &str) -> Option<bool> {
         self.patches.get(name).copied()
+    }
+
+    /// Passes an outcome that the code has not requested. Returns its name if it is a patch that has chosen the new code.
+    pub(super) fn pass(&mut self, rank: Rank) -> Option<String> {
+        self.order.remove(rank);
+        self.new_patches.remove(&rank)
     }
 
     /// Returns the name and the label of the first required operation that the code has not requested.

@@ -21,6 +21,8 @@ use crate::{
 const CHECK_AFTER_MS: u64 = 10;
 /// The interval at which a check is repeated while it is unanswered or reports a foreign wait, in milliseconds.
 const CHECK_AGAIN_MS: u64 = 1_000;
+/// How long a stopped branch has to request its clean-up, in milliseconds.
+const REACTION_WAIT_MS: u64 = 5_000;
 /// A quick check that takes this long is slow, in milliseconds. Hosts of release 0.2.0 answer after a fixed pause.
 const SLOW_CHECK_MS: u64 = 90;
 /// The number of consecutive slow checks after which a replay no longer waits for each reaction.
@@ -117,6 +119,11 @@ impl HostLink {
             self.quick = Check::Sent(self.send_check(cx, true));
         }
         self.quick == Check::Confirmed
+    }
+
+    /// Returns true until the function has reacted to the last outcome, or has had enough time for that.
+    pub(super) fn may_react(&mut self, cx: &mut Context<'_>) -> bool {
+        self.silent_ms(cx.now.tick) < REACTION_WAIT_MS && !self.await_reaction(cx)
     }
 
     pub(super) fn silent_ms(&self, now: Tick) -> u64 {

@@ -22,8 +22,6 @@ use crate::{
     value::{Failure, Value},
 };
 
-/// How long a stopped branch has to request its clean-up, in milliseconds.
-const REACTION_WAIT_MS: u64 = 5_000;
 /// How long the end of a function waits for the calls and children that have lost a race, in milliseconds.
 const LOSER_WAIT_MS: u64 = 500;
 
@@ -84,11 +82,9 @@ impl LastRequest {
             Kind::Call | Kind::Limit => it.stop.is_none(),
             _ => false,
         };
-        let may_react = (state.cancelled || pacing.follows_loser())
-            && host.silent_ms(cx.now.tick) < REACTION_WAIT_MS;
         state.waiting.iter().any(|it| is_awaited(it) && is_stopped(&it.name))
             || history.peek().is_some_and(|(_, next)| is_stopped(&next.name))
-            || may_react && !host.await_reaction(cx)
+            || (state.cancelled || pacing.follows_loser()) && host.may_react(cx)
     }
 
     /// Lets the host end its turn, or begins the compensation. For a restart, returns the end of the execution instead.

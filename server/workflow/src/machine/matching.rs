@@ -5,6 +5,7 @@ use callboard_proto::host::v1::{WorkflowRequest, workflow_request::Request};
 use super::{
     history::History,
     lifecycle::warn,
+    order::Rank,
     request::{self, code_changed, describe},
 };
 use crate::{
@@ -43,6 +44,9 @@ pub(super) fn check(
         blocked.requested.clone_from(name);
         return Err(explain_fork(history, blocked));
     }
+    if request.has_undo && known.lacks_undo {
+        history.undo.added = Some(name.clone());
+    }
     // This only warns, because programs for release 0.2.0 may put a time or a random id into an argument.
     if let Some(Request::Call(call) | Request::Tell(call) | Request::Child(call)) = &request.request
         && let Some((sent, given)) = sent.zip(call.payload.clone().map(Value))
@@ -52,6 +56,17 @@ pub(super) fn check(
         warn(cx, state, "ARGUMENTS_CHANGED", other_arguments(kind, name));
     }
     Ok(())
+}
+
+/// Passes an outcome that the code need not request. A removed condition looks like a rollback, so both only warn.
+pub(super) fn skip(cx: &mut Context<'_>, state: &mut RunState, history: &mut History, rank: Rank) {
+    if let Some(name) = history.pass(rank) {
+        let text = format!(
+            "the run has taken the new path at `patched` {name:?}, but has continued on code without that call. After a \
+             rollback, it has thus mixed both paths. This is harmless if the code has only the new path"
+        );
+        warn(cx, state, "PATCH_IGNORED", text);
+    }
 }
 
 fn other_arguments(kind: Kind, name: &str) -> String {

@@ -85,7 +85,7 @@ impl Operations {
             Outcome::Empty => entry,
             Outcome::Rejected(mut error) | Outcome::Uncertain(mut error) => {
                 error.metadata.insert("operation".into(), pending.name);
-                entry.with_error(error)
+                Entry { checkpoint: pending.checkpoint.map(Box::new), ..entry }.with_error(error)
             }
         });
     }

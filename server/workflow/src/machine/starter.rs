@@ -18,6 +18,7 @@ use super::{
 };
 use crate::{
     context::Context,
+    journal::Kind,
     pending::{Disconnect, Pending, Phase},
     state::RunState,
     value::{Value, digest},
@@ -60,6 +61,7 @@ impl Starter {
             matches!(it.state, Phase::Ready | Phase::Interrupted)
                 && it.invalid_result.is_none()
                 && !state.stragglers.delays_attempt(&state.token, &it.name)
+                && !awaits_stopped_step(state, it)
         };
         state.waiting.iter().position(|it| is_ready(it) && self.requests.contains_key(&it.name))
     }
@@ -71,6 +73,7 @@ impl Starter {
         history: &mut History,
         host: &mut HostLink,
     ) {
+        let is_held = awaits_stopped_step(state, &state.waiting.0[at]);
         let pending = &mut state.waiting.0[at];
         let Some((request, rejection)) = self.requests.get_mut(&pending.name).map(Box::as_mut)
         else {
@@ -79,10 +82,12 @@ impl Starter {
         let due_at = match request {
             Request::Step(step)
                 if !step.started
-                    && state.stragglers.delays_attempt(&state.token, &pending.name) =>
+                    && (is_held
+                        || state.stragglers.delays_attempt(&state.token, &pending.name)) =>
             {
                 return cx.changes.must_save = true;
             }
+            Request::Call(_) if is_held => return,
             Request::Step(step) if pending.state == Phase::Interrupted => {
                 return fail_interrupted(cx, &mut state.waiting, at, step);
             }
@@ -143,6 +148,13 @@ impl Starter {
             cx.changes.must_save = true;
         }
     }
+}
+
+/// Returns true for a clean-up that would overtake a stopped step. Cancelling a branch wakes it before its step has ended.
+fn awaits_stopped_step(state: &RunState, pending: &Pending) -> bool {
+    pending.shielded
+        && matches!(pending.kind, Kind::Step | Kind::Call)
+        && state.waiting.iter().any(|it| it.state == Phase::Running && it.stop.is_some())
 }
 
 fn count_attempt(

@@ -1,7 +1,7 @@
 //! The attempts that may still be running, although their operations have moved on: a body has ignored its stop, or its
 //! host has gone silent. They are stored as JSON in the run's state, and fields may only be added.
 //!
-//! While the node waits for a straggler, it keeps its permit, and delays its step's next attempt and its compensation.
+//! While the node waits for a straggler, it keeps its permit, and delays its step's next attempt and all compensations.
 
 use callboard_proto::host::v1::StepUpdate;
 use callboard_types::limits;
@@ -98,7 +98,8 @@ impl Stragglers {
             return;
         }
         let mut straggler = Straggler::new(cx, token, pending);
-        straggler.undo_at = pending.undo.then(|| cx.now.after(limits::UNDO_WAIT_MAX_MS));
+        straggler.undo_at =
+            (!pending.is_compensation()).then(|| cx.now.after(limits::UNDO_WAIT_MAX_MS));
         straggler.permit = pending
             .peer
             .take()

@@ -7,11 +7,11 @@ use std::collections::BTreeSet;
 
 use callboard_types::Tick;
 
-use super::{history::History, sending::release_permit};
+use super::{history::History, lifecycle::warn, sending::release_permit};
 use crate::{
     context::Context,
     journal::{Entry, Event, Kind},
-    pending::Stop,
+    pending::{Pending, Stop},
     state::RunState,
 };
 
@@ -108,6 +108,21 @@ impl Tentative {
             state
                 .waiting
                 .stop(cx, Stop::Abandoned, |it| is_loser(&it.name, race, winner) && !it.shielded);
+        }
+        // An SDK may abandon the losers of a shielded race, which are meant to stop.
+        let is_clean_up = |it: &&Pending| {
+            it.shielded
+                && abandoned.contains(&it.name)
+                && !history.is_loser(&it.name)
+                && races.iter().all(|(race, winner, _)| !is_loser(&it.name, race, winner))
+        };
+        let clean_up = state.waiting.iter().find(is_clean_up).filter(|_| state.cancelled);
+        if let Some(Pending { name, .. }) = clean_up {
+            let text = format!(
+                "after the run's cancellation, the function has cancelled the branch that waited for the shielded \
+                 operation {name:?}. Let that branch end, move its clean-up into the function, or use `undo`"
+            );
+            warn(cx, state, "STEP_NOT_AWAITED", text);
         }
         state.waiting.stop(cx, Stop::Abandoned, |it| abandoned.contains(&it.name));
         races.into_iter().map(|(race, ..)| race).collect()

@@ -17,21 +17,25 @@ pub(super) struct Undo {
     pub(super) key: String,
 }
 
-/// The last compensation runs first.
 #[derive(Debug, Default)]
-pub(super) struct UndoStack(Vec<Undo>);
+pub(super) struct UndoStack {
+    /// The last compensation runs first.
+    due: Vec<Undo>,
+    /// An operation that began without the compensation which the code now declares for it.
+    pub(super) added: Option<String>,
+}
 
 impl UndoStack {
     pub(super) fn next(&self) -> Option<&Undo> {
-        self.0.last()
+        self.due.last()
     }
 
     pub(super) fn on_ended(&mut self, entry: &Entry) {
         if entry.name.starts_with(UNDO_PREFIX) {
-            self.0.pop_if(|undo| undo.name == entry.name);
+            self.due.pop_if(|undo| undo.name == entry.name);
         } else if entry.undo {
             let name = format!("{UNDO_PREFIX}{}", entry.name);
-            self.0.push(Undo {
+            self.due.push(Undo {
                 of: entry.name.clone(),
                 name,
                 value: entry.value.clone(),
@@ -43,12 +47,12 @@ impl UndoStack {
     /// Passes a late result to the step's compensation, or adds another compensation if that one may have begun. The new
     /// name gives it a new idempotency key, because a service would ignore a repeated one.
     pub(super) fn on_ended_late(&mut self, number: u64, entry: Entry) {
-        let unstarted = self.0.len().saturating_sub(usize::from(entry.undo));
-        match self.0[..unstarted].iter_mut().rfind(|undo| undo.of == entry.name) {
+        let unstarted = self.due.len().saturating_sub(usize::from(entry.undo));
+        match self.due[..unstarted].iter_mut().rfind(|undo| undo.of == entry.name) {
             Some(undo) => undo.value = undo.value.take().or(entry.value),
             None if entry.undo => {
                 let name = format!("{UNDO_PREFIX}${number}/{}", entry.name);
-                self.0.insert(
+                self.due.insert(
                     unstarted,
                     Undo { of: entry.name, name, value: entry.value, key: entry.key },
                 );

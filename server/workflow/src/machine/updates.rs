@@ -6,7 +6,9 @@ use callboard_proto::host::v1::{StepReport, StepUpdate, StepUpdateResult, step_r
 use callboard_types::{ErrorKind, limits};
 use prost::Message as _;
 
-use super::{execution::Execution, foreign, history::History, lifecycle, reports};
+use super::{
+    attempts::CANCEL_GRACE_MS, execution::Execution, foreign, history::History, lifecycle, reports,
+};
 use crate::{
     context::Context,
     journal::{Entry, Event},
@@ -162,10 +164,15 @@ fn on_detached(
 ) -> StepUpdateResult {
     let pending = &mut state.waiting.0[at];
     cx.changes.must_save |= pending.disconnect.take().is_some();
-    let is_stopped = pending.stop.is_some() || pending.timeout_at <= cx.now.real();
+    if pending.stop.is_some() {
+        // The host learns of the stop from this update, so the grace period begins now.
+        pending.timeout_at = pending.timeout_at.min(cx.now.real() + i64::from(CANCEL_GRACE_MS));
+    }
+    let is_overdue = pending.timeout_at <= cx.now.real();
+    let is_stopped = pending.stop.is_some() || is_overdue;
     let has_ended = update.report.is_some();
     match update.report {
-        None if !is_stopped => return result(false, false),
+        None if !is_overdue => return result(is_stopped, false),
         None => {
             state.stragglers.add_running(cx, &state.token, pending);
             reports::apply(

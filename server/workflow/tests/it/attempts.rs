@@ -74,6 +74,17 @@ fn updates_keep_an_attempt_alive_and_its_result_counts_once() {
 }
 
 #[test]
+fn a_detached_attempt_has_five_seconds_to_stop() {
+    for (seconds, has_ended) in [(4, false), (5, true)] {
+        let mut flow = detached(step(1, 0));
+        assert_eq!(flow.apply(|run, cx| run.cancel(cx, "", "").expect("it is unfinished")), []);
+        assert!(update(&mut flow, None).0.stop);
+        assert_eq!(pass(&mut flow, seconds), []);
+        assert_eq!(!update(&mut flow, None).1.is_empty(), has_ended);
+    }
+}
+
+#[test]
 fn only_the_silence_that_the_node_could_notice_loses_an_attempt() {
     let mut flow = detached(step(1, 0));
     assert_eq!(flow.wait(60_000), []);

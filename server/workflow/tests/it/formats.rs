@@ -56,7 +56,8 @@ fn every_field_of_format_2_is_kept() {
     "storedStatus":{"count":2,"binary":{"base64":"CAE="}},"crashes":2,"hasSlowThreads":true,"repair":{"failingAt":3,
     "failed":{"repeats":["a"],"moreRepeats":1},"stopped":{"repeats":[],"moreRepeats":0},"handler":"refund"}}"##;
     let entry = r##"{"event":"endedLate","at":6,"name":"a","arguments":"#1f","key":"k","refused":true,"before":2,
-    "ordered":true,"afterError":1,"error":{"code":9,"reason":"NO","message":"m","class":"Declined"}}"##;
+    "ordered":true,"afterError":1,"checkpoint":{"json":7},
+    "error":{"code":9,"reason":"NO","message":"m","class":"Declined"}}"##;
     let json = |text| serde_json::from_str::<serde_json::Value>(text).unwrap();
     assert_eq!(serde_json::json!(serde_json::from_str::<RunState>(state).unwrap()), json(state));
     assert_eq!(serde_json::json!(serde_json::from_str::<Entry>(entry).unwrap()), json(entry));

@@ -1,0 +1,61 @@
+"""The order of clean-ups and stopped steps, and the warnings for work that a run leaves out."""
+
+import json
+
+import pytest
+
+from programs import catch, fail, first, op, parallel, shielded, signal, step, version
+
+
+def effects(run):
+    lines = map(json.loads, (run.app.folder / "events").read_text().splitlines())
+    return [(it["event"], it["name"]) for it in lines if it["run"] == run.id]
+
+
+def warnings(run, status):
+    return [it["reason"] for it in run.reaches(status).get("warnings", [])]
+
+
+def test_an_undo_waits_for_a_later_step_that_has_none(app):
+    work = parallel([step("b", ms=9000)], [signal("go"), fail("NO")])
+    run = app.start(step("a", undo={}), work)
+    run.logs("b").signal("go")
+    assert run.failure() == "NO"
+    assert effects(run)[-2:] == [("ended", "b"), ("undo", "a")]
+
+
+def test_the_clean_up_of_a_cancelled_branch_waits_for_its_step(app):
+    branch = [catch(step("a", ms=4000)), shielded(step("unlock"))]
+    run = app.start(first(branch, [signal("go")]), signal("end"))
+    run.logs("a").signal("go")
+    run.logs("unlock")
+    assert effects(run) == [("step", "a"), ("ended", "a"), ("step", "unlock")]
+
+
+def test_a_cancelled_run_warns_if_its_function_cancels_a_clean_up(app):
+    slow = [catch(signal("a")), shielded(signal("never"))]
+    run = app.start(first(slow, [catch(signal("b")), shielded(signal("go"))]))
+    run.waits("a").waits("b").call("cancel")
+    run.waits("never").signal("go")
+    [warning] = run.reaches("cancelled")["warnings"]
+    assert 'shielded operation "never"' in warning["message"]
+
+
+@pytest.mark.parametrize("deployed", ["v1", "v2"])
+def test_a_run_warns_of_an_undo_that_was_added_too_late(app, deployed):
+    book = version(v1=[step("a")], v2=[step("a", undo={})])
+    run = app.start(book, catch(step("b", fail="NO", undo={})), signal("go"), fail("NO"))
+    run.suspends("go")
+    app.deploy(deployed)
+    run.signal("go")
+    assert warnings(run, "failed") == ["UNDO_SKIPPED"] * (deployed == "v2")
+
+
+@pytest.mark.parametrize("deployed", ["v1", "v2"])
+def test_a_run_warns_if_a_rollback_ignores_its_patch(app, deployed):
+    app.deploy("v2")
+    fee = version(v1=[], v2=[op("patched", "fee", new=[], old=[])])
+    run = app.start(fee, step("charge"), signal("go"), step("refund")).suspends("go")
+    app.deploy(deployed)
+    run.signal("go")
+    assert warnings(run, "completed") == ["PATCH_IGNORED"] * (deployed == "v1")
