@@ -48,12 +48,12 @@ public final class ExactJson {
   private static ObjectMapper mapper() {
     SimpleModule exact =
         new SimpleModule("callboard")
-            // Preserve the order of sets, so that an unchanged set is encoded to the same bytes.
-            .addAbstractTypeMapping(Set.class, LinkedHashSet.class)
             .addDeserializer(Object.class, new UntypedValueDeserializer())
             .addDeserializer(Number.class, new UntypedValueDeserializer.Numbers())
             .setSerializerModifier(new DeterministicMapSerializer.Modifier())
             .setDeserializerModifier(new LegacyEnumSetDeserializer.Modifier());
+    // Preserve the order of sets, so that an unchanged set is encoded to the same bytes.
+    exact.setAbstractTypes(new LinkedCollections().addMapping(Set.class, LinkedHashSet.class));
     if (ModuleLayer.boot().findModule("java.sql").isPresent()) {
       SqlDates.addTo(exact);
     }

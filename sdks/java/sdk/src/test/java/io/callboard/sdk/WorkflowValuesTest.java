@@ -1,0 +1,54 @@
+package io.callboard.sdk;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+
+import io.callboard.sdk.support.RealNode;
+import io.callboard.sdk.testkit.TestNode;
+import java.time.Month;
+import java.util.HashMap;
+import java.util.HashSet;
+import java.util.LinkedHashSet;
+import java.util.List;
+import java.util.stream.Collectors;
+import java.util.stream.Stream;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+
+/** Tests on a real node that a replay reads the same values, or that the run gets a warning. */
+@Timeout(RealNode.TIMEOUT_S)
+class WorkflowValuesTest {
+  private static final WorkflowType<String, String> ORDER = WorkflowType.of("Order", String.class, String.class);
+
+  private TestNode node;
+
+  @AfterEach
+  void stop() {
+    node.close();
+  }
+
+  record Slot(Month month) {}
+
+  record Plan(HashMap<Month, Integer> days, HashSet<Slot> slots, HashSet<String> names) {}
+
+  @Test
+  void hashCollectionsHaveTheSameOrderInEveryJvm() {
+    Plan plan = new Plan(new HashMap<>(), new LinkedHashSet<>(), new LinkedHashSet<>(List.of("c", "b", "a")));
+    for (Month month : Month.values()) {
+      plan.days().put(month, month.maxLength());
+      plan.slots().add(new Slot(month));
+    }
+    var run = start((wf, input) -> {
+      Plan stored = wf.step("plan", Plan.class, step -> plan);
+      return Stream.of(stored.days().keySet(), stored.slots(), stored.names()).map(Object::toString).collect(Collectors.joining());
+    });
+    assertEquals(List.of(Month.values()).toString() + plan.slots() + "[a, b, c]", run.result());
+  }
+
+  private WorkflowRun<String, String> start(WorkflowDefinition.Body<String, String> function) {
+    node = TestNode.startAlwaysReplaying(Host.builder().workflow(ORDER.define(function)));
+    WorkflowRun<String, String> run = node.client().workflow(ORDER, "1");
+    run.start("");
+    return run;
+  }
+}
