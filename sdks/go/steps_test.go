@@ -64,6 +64,18 @@ func TestAChangeToASharedArgumentWarns(t *testing.T) {
 	failsWith(t, warnings(t, node), "ARGUMENTS_CHANGED")
 }
 
+func TestACaughtErrorCanBeTheArgumentOfAStep(t *testing.T) {
+	node := startRun(t, alwaysReplay, func(wf *workflow, _ string) (string, error) {
+		_, caught := callboard.StepWith(wf, "pay", singleAttempt, func(*stepContext) (string, error) { return "", errGone })
+		if _, err := changeInStep(wf.Scope("alone"), caught, callboard.Reason); err != nil {
+			return "", err
+		}
+		all := []error{caught, errGone, fmt.Errorf("at %v", time.Now()), httpError{404}, nil}
+		return changeInStep(wf, all, func(all []error) string { return fmt.Sprint(errors.Is(all[0], errGone), all[1] == errGone) })
+	})
+	equal(t, runResult(t, node)+warnings(t, node).Error(), "true true[]")
+}
+
 type httpError struct{ status int }
 
 var errGone = errors.New("gone")

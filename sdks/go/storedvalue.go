@@ -74,11 +74,20 @@ func decodeStored[T any](root string, payload *Payload) (value T, err error) {
 
 // encodeArgument returns the same payload for equal arguments in every process.
 func encodeArgument(argument any) (*Payload, error) {
-	data, err := exactjson.MarshalForComparison("argument", argument)
+	data, err := exactjson.MarshalForComparison("argument", argument, describeErrorArgument)
 	if len(data) > unhashedBytesMax {
 		data = fmt.Appendf(nil, `"%x"`, sha256.Sum256(data))
 	}
 	return &Payload{ContentType: mediaJSON, Data: data}, err
+}
+
+// describeErrorArgument omits a message that the journal does not hold, because it can differ in a replay.
+func describeErrorArgument(err error) string {
+	// The host and the node describe a stopped operation in different words.
+	if e, _ := errors.AsType[*Error](err); e != nil && e.Reason != "OPERATION_STOPPED" {
+		return e.Error()
+	}
+	return fmt.Sprintf("%T", err)
 }
 
 // keepZones adds the locations of times to a payload of encodeStored that only the workflow's own code reads.

@@ -9,8 +9,8 @@ import (
 	"google.golang.org/protobuf/runtime/protoimpl"
 )
 
-// Of returns a copy of value. The copy shares the keys of maps, the fields with the tag `json:"-"`, and the structs that
-// have an unexported pointer, whose identity may matter.
+// Of returns a copy of value. The copy shares the keys of maps, the fields with the tag `json:"-"`, pointers to errors,
+// and the structs that have an unexported pointer, whose identity may matter.
 func Of[T any](value T) T {
 	copies{}.detach(reflect.ValueOf(&value).Elem())
 	return value
@@ -26,7 +26,8 @@ type copies map[reference]reflect.Value
 
 // detach replaces the references in an addressable value with references to copies.
 func (c copies) detach(v reflect.Value) {
-	if v.IsZero() || isOpaque(reflect.Indirect(v)) {
+	isError := v.Kind() == reflect.Pointer && v.Type().Implements(reflect.TypeFor[error]()) // errors.Is compares addresses
+	if v.IsZero() || isError || isOpaque(reflect.Indirect(v)) {
 		return
 	}
 	switch v.Kind() {

@@ -16,6 +16,7 @@ type completeness struct {
 	typedByReader bool // the reader knows the types, even of values in interfaces
 	neverRead     bool
 	protoJSON     bool // messages are written as ProtoJSON
+	errorsAsText  bool // errors are written without their fields
 	exactTypes    bool // an interface may hold only untypedValues
 }
 
@@ -36,6 +37,8 @@ func (c completeness) check(v reflect.Value) *pathError {
 	s := shapeOf(v.Type())
 	switch {
 	case s.message && c.protoJSON:
+		return nil
+	case c.errorsAsText && reflect.PointerTo(v.Type()).Implements(reflect.TypeFor[error]()):
 		return nil
 	case s.ordered:
 		_, values := orderedParts(v)

@@ -22,9 +22,16 @@ func MarshalWithMessages(root string, value any) ([]byte, error) {
 	return marshal(root, value, messageOptions, completeness{protoJSON: true})
 }
 
-// MarshalForComparison is like MarshalWithMessages, for a value that is never decoded.
-func MarshalForComparison(root string, value any) ([]byte, error) {
-	return marshal(root, value, messageOptions, completeness{protoJSON: true, neverRead: true})
+// MarshalForComparison is like MarshalWithMessages, for a value that is never decoded. If JSON cannot hold the value,
+// it writes each error in the value as the text that describe returns.
+func MarshalForComparison(root string, value any, describe func(error) string) ([]byte, error) {
+	if data, err := marshal(root, value, messageOptions, completeness{protoJSON: true, neverRead: true}); err == nil {
+		return data, nil
+	}
+	writeError := func(enc *jsontext.Encoder, err error) error { return enc.WriteToken(jsontext.String(describe(err))) }
+	marshalers := json.JoinMarshalers(json.MarshalToFunc(writeError), json.MarshalToFunc(writeMessage), scalarMarshalers)
+	withErrors := json.JoinOptions(messageOptions, json.WithMarshalers(marshalers))
+	return marshal(root, value, withErrors, completeness{protoJSON: true, neverRead: true, errorsAsText: true})
 }
 
 // UnmarshalWithMessages decodes the output of MarshalWithMessages or Marshal.

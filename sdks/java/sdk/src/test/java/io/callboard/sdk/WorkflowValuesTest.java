@@ -4,6 +4,7 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 
 import io.callboard.sdk.support.RealNode;
 import io.callboard.sdk.testkit.TestNode;
+import java.time.Duration;
 import java.time.Month;
 import java.util.HashMap;
 import java.util.HashSet;
@@ -43,6 +44,24 @@ class WorkflowValuesTest {
       return Stream.of(stored.days().keySet(), stored.slots(), stored.names()).map(Object::toString).collect(Collectors.joining());
     });
     assertEquals(List.of(Month.values()).toString() + plan.slots() + "[a, b, c]", run.result());
+  }
+
+  @Test
+  void aCaughtErrorCanBeTheArgumentOfAStep() {
+    var run = start((wf, input) -> {
+      try {
+        return wf.step("pay", String.class, step -> {
+          throw new ActorError(ErrorCode.ABORTED, "DECLINED", "declined");
+        });
+      } catch (ActorError error) {
+        wf.step("log", Integer.class, List.of(error, new IllegalStateException("at " + System.nanoTime())), (step, all) -> all.size());
+        String reason = wf.step("alert", String.class, error, (step, it) -> it.reason());
+        wf.sleep("last", Duration.ZERO);
+        return reason;
+      }
+    });
+    assertEquals("DECLINED", run.result());
+    assertEquals(List.of(), run.status().warnings());
   }
 
   private WorkflowRun<String, String> start(WorkflowDefinition.Body<String, String> function) {

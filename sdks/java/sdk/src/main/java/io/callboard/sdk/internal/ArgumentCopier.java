@@ -47,7 +47,8 @@ final class ArgumentCopier {
   }
 
   private Object copyOf(Object value) {
-    if (value == null || value instanceof String || value instanceof Number || value instanceof Enum || value instanceof Message) {
+    if (value == null || value instanceof String || value instanceof Number || value instanceof Enum || value instanceof Message
+        || value instanceof Throwable) {
       return value;
     }
     if (copies.putIfAbsent(value, value) == null) {

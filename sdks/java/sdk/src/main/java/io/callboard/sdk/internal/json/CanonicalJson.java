@@ -9,6 +9,7 @@ import com.fasterxml.jackson.databind.SerializerProvider;
 import com.fasterxml.jackson.databind.module.SimpleModule;
 import com.fasterxml.jackson.databind.node.ObjectNode;
 import com.google.protobuf.ByteString;
+import io.callboard.sdk.CallException;
 import io.callboard.type.v1.Payload;
 import java.io.IOException;
 import java.util.Comparator;
@@ -20,12 +21,23 @@ import java.util.TreeMap;
 public final class CanonicalJson {
   /** The size above which the text is replaced with its hash. */
   private static final int BYTES_MAX = 4 * 1024;
-  private static final ObjectMapper MAPPER = ExactJson.MAPPER.copy().registerModule(new SimpleModule().addSerializer(Set.class, new SortedSets()));
+  private static final ObjectMapper MAPPER = ExactJson.MAPPER.copy()
+      .registerModule(new SimpleModule().addSerializer(Set.class, new SortedSets()).addSerializer(Throwable.class, new Exceptions()));
 
   private static final class SortedSets extends JsonSerializer<Object> {
     @Override
     public void serialize(Object set, JsonGenerator out, SerializerProvider provider) throws IOException {
       out.writeObject(((Set<?>) set).stream().map(CanonicalJson::tree).sorted(Comparator.comparing(JsonNode::toString)).toList());
+    }
+  }
+
+  /** Omits the parts that can differ in a replay: the stack trace, and a message that the journal does not hold. */
+  private static final class Exceptions extends JsonSerializer<Throwable> {
+    @Override
+    public void serialize(Throwable thrown, JsonGenerator out, SerializerProvider provider) throws IOException {
+      // The host and the node describe a stopped operation in different words.
+      boolean isStored = thrown instanceof CallException error && !error.reason().equals("OPERATION_STOPPED");
+      out.writeString(isStored ? thrown.getMessage() : thrown.getClass().getName());
     }
   }
 
