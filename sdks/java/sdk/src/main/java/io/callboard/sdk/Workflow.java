@@ -308,7 +308,7 @@ public final class Workflow<I> {
     return CallOperation.newBuilder()
         .setTarget(Wire.actorId(call.target(), ""))
         .setAction(call.action().name())
-        .setPayload(execution.encode(call.action().input(), call.argument()))
+        .setPayload(execution.encodeArgument(call.action().input(), call.argument()))
         .putAllMetadata(call.metadata());
   }
 }

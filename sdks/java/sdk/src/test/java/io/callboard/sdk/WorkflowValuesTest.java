@@ -10,6 +10,7 @@ import java.util.HashMap;
 import java.util.HashSet;
 import java.util.LinkedHashSet;
 import java.util.List;
+import java.util.Set;
 import java.util.stream.Collectors;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.AfterEach;
@@ -62,6 +63,19 @@ class WorkflowValuesTest {
     });
     assertEquals("DECLINED", run.result());
     assertEquals(List.of(), run.status().warnings());
+  }
+
+  record Tags(Set<String> unordered, Set<String> ordered) {}
+
+  @Test
+  void theArgumentOfAChildHasTheSameOrderInEveryJvm() {
+    var echo = WorkflowType.of("Echo", Tags.class, String.class);
+    Tags tags = new Tags(Set.of("ant", "bee", "cat", "dog", "eel", "fox", "gnu", "hen"), new LinkedHashSet<>(List.of("b", "a")));
+    node = TestNode.start(Host.builder().workflow(echo.define((wf, input) -> "" + input.unordered() + input.ordered()))
+        .workflow(ORDER.define((wf, input) -> wf.child("echo", echo, tags))));
+    var run = node.client().workflow(ORDER, "1");
+    run.start("");
+    assertEquals("[ant, bee, cat, dog, eel, fox, gnu, hen][b, a]", run.result());
   }
 
   private WorkflowRun<String, String> start(WorkflowDefinition.Body<String, String> function) {

@@ -209,6 +209,12 @@ public final class WorkflowExecution {
     return payload;
   }
 
+  /** Encodes the argument of a call or a child, which the node compares in each replay. */
+  public <T> Payload encodeArgument(Codec<T> codec, T value) {
+    Payload payload = encode(codec, value);
+    return codec instanceof JsonCodec<T> json ? json.withRepeatableSets(value, payload) : payload;
+  }
+
   /** Throws if the current thread runs the body of a step. */
   public void checkOutsideStep(String operation) {
     String step = StepRunner.CURRENT.get();

@@ -135,6 +135,21 @@ public final class JsonCodec<T> implements Codec<T> {
   }
 
   /**
+   * Encodes a value again, so that its sets have the same order in every JVM. A custom mapper keeps its own order.
+   *
+   * @param value the value
+   * @param encoded the result of {@link #encode}, whose check needs the original order
+   * @return the bytes
+   */
+  public Payload withRepeatableSets(T value, Payload encoded) {
+    if (mapper != ExactJson.MAPPER || !encoded.getData().toStringUtf8().contains("[")) {
+      return encoded;
+    }
+    ObjectMapper sorting = RepeatableSetSerializer.MAPPER;
+    return write(value, needsDeclaredType(mapper, type) ? sorting.writerFor(type) : sorting.writer());
+  }
+
+  /**
    * Returns whether decoding failed only because the type is not meant to be decoded. An example is
    * a reply class that has no constructor that Jackson can use.
    */
@@ -152,8 +167,12 @@ public final class JsonCodec<T> implements Codec<T> {
    * @return the bytes
    */
   public Payload write(T value) {
+    return write(value, writer);
+  }
+
+  private Payload write(T value, ObjectWriter with) {
     try {
-      ByteString data = ByteString.copyFrom(writer.writeValueAsBytes(value));
+      ByteString data = ByteString.copyFrom(with.writeValueAsBytes(value));
       return Payload.newBuilder().setContentType(JSON).setData(data).build();
     } catch (JacksonException e) {
       throw InvalidValueException.of(e);
