@@ -10,6 +10,7 @@ import (
 	"callboard.invalid/callboard/internal/attempts"
 	"callboard.invalid/callboard/internal/branches"
 	"callboard.invalid/callboard/internal/deepcopy"
+	"callboard.invalid/callboard/internal/exactjson"
 	"callboard.invalid/callboard/pb/hostv1"
 )
 
@@ -100,6 +101,12 @@ func runStep[T any](wf *Workflow, name string, argument *Payload, o StepOptions[
 	response, err := wf.perform(name, step)
 	if err != nil {
 		return *new(T), err
+	}
+	if result := response.GetValue(); mediaType(result) == mediaJSON {
+		if field := exactjson.RenamedField(reflect.TypeFor[T](), result.Data); field != "" {
+			x.warn(branches.FieldNotRestored, fmt.Sprintf("the stored result of the step %q has the field %q, which its type no longer "+
+				"reads, and lacks another field; if you have renamed the field, read the old name too", wf.prefix+name, field))
+		}
 	}
 	return decodeStored[T]("result", response.GetValue())
 }

@@ -15,6 +15,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -74,6 +75,40 @@ func TestACaughtErrorCanBeTheArgumentOfAStep(t *testing.T) {
 		return changeInStep(wf, all, func(all []error) string { return fmt.Sprint(errors.Is(all[0], errGone), all[1] == errGone) })
 	})
 	equal(t, runResult(t, node)+warnings(t, node).Error(), "true true[]")
+}
+
+// readAs returns a result that earlier code has stored with other fields.
+func readAs[T any](wf *workflow, name string, stored *sync.Map) {
+	if _, isStored := stored.Load(name); isStored {
+		_, _ = callboard.Step(wf, name, func(*stepContext) (result []T, _ error) { return })
+		return
+	}
+	_, _ = callboard.Step(wf, name, func(*stepContext) ([]map[string]int, error) {
+		stored.Store(name, true)
+		return []map[string]int{{"amount": 4200, "tax": 0}}, nil
+	})
+}
+
+type ownQuote struct{ Cents int }
+
+func (*ownQuote) UnmarshalJSON([]byte) error { return nil }
+
+func TestOnlyARenamedFieldOfAResultWarns(t *testing.T) {
+	var stored sync.Map
+	node := startRun(t, alwaysReplay, func(wf *workflow, _ string) (string, error) {
+		readAs[struct{ Amount, Tax, Fee int }](wf, "added", &stored)
+		readAs[struct{ Amount, Duty int }](wf, "empty", &stored)
+		readAs[struct {
+			Tax  int
+			Note string `json:",omitempty"`
+		}](wf, "removed", &stored)
+		readAs[map[string]int](wf, "map", &stored)
+		readAs[ownQuote](wf, "custom", &stored)
+		readAs[*struct{ Cents, Tax int }](wf, "renamed", &stored)
+		return "", nil
+	})
+	runResult(t, node)
+	failsWith(t, warnings(t, node), `FIELD_NOT_RESTORED the stored result of the step "renamed" has the field "amount"`)
 }
 
 type httpError struct{ status int }

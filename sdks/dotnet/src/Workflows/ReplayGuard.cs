@@ -14,6 +14,7 @@ internal sealed class ReplayGuard(RequestChannel requests, Action<string, Except
     private const string UnreadException = "UNREAD_EXCEPTION";
     private const string ArgumentsChanged = "ARGUMENTS_CHANGED";
     private const string ErrorNotRestored = "ERROR_NOT_RESTORED";
+    private const string FieldNotRestored = "FIELD_NOT_RESTORED";
     private const string ThreadPoolWaits = "I/O or of the thread pool (such as Task.Run, Task.WhenEach, ReadAllAsync, RunContinuationsAsynchronously "
         + "or ConfigureAwait(false))";
     private const string TimerClass = "TimerQueue";
@@ -80,6 +81,10 @@ internal sealed class ReplayGuard(RequestChannel requests, Action<string, Except
     public void OnLostFields(string operation, string fields) => Warn(ErrorNotRestored, () =>
         $"The error of the operation {operation} has lost data in {fields}. The journal omits credentials, large values, and values that JSON "
         + "cannot restore exactly. Inspect the exception inside the step, or give such fields plain data types.");
+
+    public void OnRenamedField(string step, string field) => Warn(FieldNotRestored, () =>
+        $"The stored result of the step {step} has the field {field}, which its type no longer reads, and lacks another field. "
+        + "If you have renamed the field, read the old name too.");
 
     /// <summary>Callers see warnings, so only the log has the exception's message.</summary>
     public void OnUnreadException(Exception error) => Warn(UnreadException, () =>

@@ -158,7 +158,13 @@ public sealed class WorkflowContext
         Task Compensate(UndoOrder order) => Root.StepAsync(order.Name, attempt => undo(order.Result<T>(), attempt with { StepKey = order.StepKey }));
         Task<object> Attempt(AttemptOrder order) => _execution.NewAttempt(Prefix + name, order).RunAsync(body);
         var step = NewOperation(name, "step", (options ?? new()).Describe(arguments)) with { Attempt = Attempt };
-        return JsonCodec.Read<T>((await _execution.RequestAsync(step, undo is null ? null : Compensate)).Value, "result");
+        var stored = (await _execution.RequestAsync(step, undo is null ? null : Compensate)).Value;
+        var result = JsonCodec.Read<T>(stored, "result");
+        if (RenamedFields.Find(stored, typeof(T)) is { } field)
+        {
+            _execution.Requests.Guard.OnRenamedField(step.Name, field);
+        }
+        return result;
     }
 
     private Task<T> WaitAsync<T>(string name, TimeSpan? timeout, Func<WorkflowResponse, T> convert)

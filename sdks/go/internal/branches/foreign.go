@@ -14,6 +14,7 @@ const (
 	OuterHandle       = "OUTER_HANDLE"
 	UnreadException   = "UNREAD_EXCEPTION"
 	ArgumentsChanged  = "ARGUMENTS_CHANGED"
+	FieldNotRestored  = "FIELD_NOT_RESTORED"
 	ErrorNotRestored  = "ERROR_NOT_RESTORED"
 )
 

@@ -1,7 +1,10 @@
 package io.callboard.sdk;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import com.fasterxml.jackson.annotation.JsonAlias;
+import com.fasterxml.jackson.annotation.JsonInclude;
 import io.callboard.sdk.support.RealNode;
 import io.callboard.sdk.testkit.TestNode;
 import java.time.Duration;
@@ -10,7 +13,10 @@ import java.util.HashMap;
 import java.util.HashSet;
 import java.util.LinkedHashSet;
 import java.util.List;
+import java.util.Map;
 import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.stream.Collectors;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.AfterEach;
@@ -22,6 +28,7 @@ import org.junit.jupiter.api.Timeout;
 class WorkflowValuesTest {
   private static final WorkflowType<String, String> ORDER = WorkflowType.of("Order", String.class, String.class);
 
+  private final Map<Class<?>, AtomicBoolean> storedQuotes = new ConcurrentHashMap<>();
   private TestNode node;
 
   @AfterEach
@@ -76,6 +83,42 @@ class WorkflowValuesTest {
     var run = node.client().workflow(ORDER, "1");
     run.start("");
     assertEquals("[ant, bee, cat, dog, eel, fox, gnu, hen][b, a]", run.result());
+  }
+
+  record Quote(int amount, String note) {}
+
+  record Renamed(int cents, String note) {}
+
+  record Aliased(@JsonAlias("amount") int cents, String note) {}
+
+  record Added(int amount, String note, int tax) {}
+
+  record Removed(String note, @JsonInclude(JsonInclude.Include.NON_NULL) String omitted) {}
+
+  @Test
+  void onlyARenamedFieldOfAResultWarns() {
+    var run = start((wf, input) -> {
+      for (Class<?> type : List.of(Quote.class, Aliased.class, Added.class, Removed.class, Renamed.class)) {
+        storeQuote(wf, type);
+      }
+      return "";
+    });
+    run.result();
+    String warnings = run.status().warnings().toString();
+    assertTrue(warnings.contains("FIELD_NOT_RESTORED, message=the stored result of the step \"Renamed\" has the field \"amount\""), warnings);
+  }
+
+  /** Uses the type Quote until the step has run, as the code before a deploy would. */
+  private void storeQuote(Workflow<String> wf, Class<?> deployed) {
+    AtomicBoolean isStored = storedQuotes.computeIfAbsent(deployed, type -> new AtomicBoolean());
+    if (isStored.get()) {
+      wf.step(deployed.getSimpleName(), deployed, step -> null);
+    } else {
+      wf.step(deployed.getSimpleName(), Quote.class, step -> {
+        isStored.set(true);
+        return new Quote(4200, "tea");
+      });
+    }
   }
 
   private WorkflowRun<String, String> start(WorkflowDefinition.Body<String, String> function) {

@@ -167,7 +167,10 @@ public final class WorkflowExecution {
   public <T> T step(WorkflowRequest.Builder request, Codec<T> codec, Workflow.Body<StepContext, T> body) {
     request.getStepBuilder().setSendsUpdates(requests.hasUpdates());
     StepRunner<T> runner = new StepRunner<>(this, request.getName(), codec, body);
-    return codec.decode(request(request, (step, attempt) -> new RunningAttempt(this, owner.registry, step, attempt).start(runner::run)).getValue());
+    Payload result = request(request, (step, attempt) -> new RunningAttempt(this, owner.registry, step, attempt).start(runner::run)).getValue();
+    return codec instanceof JsonCodec<T> json
+        ? json.decodeResult(result, field -> requests.scheduler.locked(() -> requests.notices.fieldNotRestored(request.getName(), field)))
+        : codec.decode(result);
   }
 
   /** Requests a patch, or shares the outcome of the first request with its name. */

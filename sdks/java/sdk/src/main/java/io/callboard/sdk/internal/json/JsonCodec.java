@@ -20,6 +20,7 @@ import java.io.IOException;
 import java.io.UncheckedIOException;
 import java.util.Set;
 import java.util.TreeSet;
+import java.util.function.Consumer;
 import java.util.function.Supplier;
 
 /**
@@ -208,6 +209,33 @@ public final class JsonCodec<T> implements Codec<T> {
    */
   public T decodeArgument(Payload payload) {
     return decode(payload, arguments);
+  }
+
+  /**
+   * Decodes the result of a step. Only a result with unknown fields is inspected further.
+   *
+   * @param payload the bytes
+   * @param onRenamed receives the old name of a field that a deploy has probably renamed
+   * @return the value
+   */
+  public T decodeResult(Payload payload, Consumer<String> onRenamed) {
+    UnknownFieldCollector unknown = new UnknownFieldCollector();
+    T value = decode(payload, reader.withHandler(unknown));
+    String renamed;
+    try {
+      renamed = unknown.names.isEmpty() ? null : RenamedFields.find(tree(payload), tree(write(value)), unknown.names);
+    } catch (IOException | RuntimeException | StackOverflowError notEncodable) {
+      // A getter may fail without the missing field, but a warning must not block the run.
+      return value;
+    }
+    if (renamed != null) {
+      onRenamed.accept(renamed);
+    }
+    return value;
+  }
+
+  static JsonNode tree(Payload payload) throws IOException {
+    return ExactJson.MAPPER.readTree(payload.getData().newInput());
   }
 
   private T decode(Payload payload, ObjectReader with) {
