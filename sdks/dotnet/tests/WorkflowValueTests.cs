@@ -27,6 +27,47 @@ internal static class WorkflowValueTests
         Contains("The stored result of the step renamed has the field amount", await WarningsAsync(node));
     }
 
+    public static async Task AGeneratedDefaultOfAnInputOrASignalWarns()
+    {
+        await using var node = await TestNode.StartAsync(new ActorHost().Add<Desk>());
+        async Task<string> WarningsOfAsync(string id, object input, object signal)
+        {
+            var run = node.Client.Workflow(new WorkflowRef<object, string>(nameof(Desk)), id);
+            await run.StartAsync(input);
+            await run.SignalAsync("odd", new Dictionary<string, string>());
+            await run.SignalAsync("next", signal);
+            await run.ResultAsync();
+            return string.Concat((await run.StatusAsync()).Warnings);
+        }
+        Dictionary<string, string> complete = new() { ["id"] = $"{Guid.NewGuid()}" }, empty = [];
+        Equal("", await WarningsOfAsync("complete", complete, complete));
+        Contains("The input lacks the field id", await WarningsOfAsync("input", empty, complete));
+        Contains("The signal next lacks the field id", await WarningsOfAsync("signal", complete, empty));
+    }
+
+    internal sealed class Desk : Workflow<Ticket, string>
+    {
+        public override async Task<string> RunAsync(WorkflowContext wf, Ticket input)
+        {
+            await wf.SignalAsync<Unwritable>("odd");
+            return $"{(await wf.SignalAsync<Ticket>("next")).Id}";
+        }
+    }
+
+    internal sealed class Ticket
+    {
+        public long Age => DateTime.UtcNow.Ticks - Opened;
+
+        public long Opened { get; init; }
+
+        public Guid Id { get; init; } = Guid.NewGuid();
+    }
+
+    internal sealed record Unwritable(int Count = 0)
+    {
+        public int Share => 1 / Count;
+    }
+
     internal sealed record Quote(int Amount, bool Firm);
 
     internal sealed record Added(int Amount, bool Firm, int Tax = 0);

@@ -15,6 +15,7 @@ internal sealed class ReplayGuard(RequestChannel requests, Action<string, Except
     private const string ArgumentsChanged = "ARGUMENTS_CHANGED";
     private const string ErrorNotRestored = "ERROR_NOT_RESTORED";
     private const string FieldNotRestored = "FIELD_NOT_RESTORED";
+    private const string UnstableDefault = "UNSTABLE_DEFAULT";
     private const string ThreadPoolWaits = "I/O or of the thread pool (such as Task.Run, Task.WhenEach, ReadAllAsync, RunContinuationsAsynchronously "
         + "or ConfigureAwait(false))";
     private const string TimerClass = "TimerQueue";
@@ -85,6 +86,9 @@ internal sealed class ReplayGuard(RequestChannel requests, Action<string, Except
     public void OnRenamedField(string step, string field) => Warn(FieldNotRestored, () =>
         $"The stored result of the step {step} has the field {field}, which its type no longer reads, and lacks another field. "
         + "If you have renamed the field, read the old name too.");
+
+    public void OnUnstableDefault(string subject, string field) => Warn(UnstableDefault, () =>
+        $"The {subject} lacks the field {field}, whose default has another value in each replay. Let the caller send the field, or generate the value in a step.");
 
     /// <summary>Callers see warnings, so only the log has the exception's message.</summary>
     public void OnUnreadException(Exception error) => Warn(UnreadException, () =>

@@ -76,18 +76,18 @@ public sealed class WorkflowContext
     public async Task<DateTimeOffset> NowAsync(string name) => DateTimeOffset.FromUnixTimeMilliseconds((await RequestAsync(name, "sleep", new { })).EndedAtMs);
 
     /// <summary>Waits for a signal. Use a scope to wait for the same signal again.</summary>
-    public Task<T> SignalAsync<T>(string name) => WaitAsync(name, null, response => response.ToSignal<T>().Value);
+    public Task<T> SignalAsync<T>(string name) => WaitAsync(name, null, response => ToSignal<T>(name, response).Value);
 
     /// <summary>Waits for a signal until the timeout.</summary>
     public Task<Maybe<T>> SignalAsync<T>(string name, TimeSpan timeout) =>
-        WaitAsync<Maybe<T>>(name, timeout, response => response.TimedOut ? default : new(true, response.ToSignal<T>().Value));
+        WaitAsync<Maybe<T>>(name, timeout, response => response.TimedOut ? default : new(true, ToSignal<T>(name, response).Value));
 
     /// <summary>Waits for a signal, and returns its value together with its sender.</summary>
-    public Task<ReceivedSignal<T>> ReceiveAsync<T>(string name) => WaitAsync(name, null, response => response.ToSignal<T>());
+    public Task<ReceivedSignal<T>> ReceiveAsync<T>(string name) => WaitAsync(name, null, response => ToSignal<T>(name, response));
 
     /// <summary>Waits for a signal and its sender. Returns null after the timeout.</summary>
     public Task<ReceivedSignal<T>?> ReceiveAsync<T>(string name, TimeSpan timeout) =>
-        WaitAsync(name, timeout, response => response.TimedOut ? null : response.ToSignal<T>());
+        WaitAsync(name, timeout, response => response.TimedOut ? null : ToSignal<T>(name, response));
 
     /// <summary>Calls an actor, and returns its reply. A durable actor applies the call exactly once. An undo may return null.</summary>
     public Task<T> CallAsync<T>(string name, ActorCall<T> call, Func<Maybe<T>, ActorCall?>? undo = null) => InvokeAsync(name, "call", call, undo);
@@ -144,6 +144,23 @@ public sealed class WorkflowContext
         var restart = new { Argument = _execution.Checked(workflow.Call(Id, "", input).Invocation.Argument) };
         await _execution.RequestAsync(NewOperation("", "restart", restart) with { Name = "" });
         throw new InvalidOperationException("The node did not restart the run.");
+    }
+
+    /// <summary>Warns if the class of an input or a signal has generated a value for a field that the caller omitted.</summary>
+    internal T CheckDefaults<T>(string subject, JsonElement sent, T value)
+    {
+        if (UnstableDefaults.Find(sent, value) is { } field)
+        {
+            _execution.Requests.Guard.OnUnstableDefault(subject, field);
+        }
+        return value;
+    }
+
+    private ReceivedSignal<T> ToSignal<T>(string name, WorkflowResponse response)
+    {
+        var signal = response.ToSignal<T>();
+        CheckDefaults($"signal {name}", response.Value, signal.Value);
+        return signal;
     }
 
     private static async Task<object?> NoResult(Task body)

@@ -287,7 +287,9 @@ public final class Workflow<I> {
     if (response.hasTimedOut()) {
       return Optional.empty();
     }
-    return Optional.of(new Signal.Received<>(signal.codec().decode(response.getValue()), response.getSender()));
+    T value = signal.codec().decode(response.getValue());
+    execution.checkDefaults("the signal \"" + signal.name() + "\"", signal.codec(), response.getValue(), value);
+    return Optional.of(new Signal.Received<>(value, response.getSender()));
   }
 
   private <O> O reply(WorkflowRequest.Builder request, Codec<O> codec, Function<O, ActorCall<?, ?>> undo) {

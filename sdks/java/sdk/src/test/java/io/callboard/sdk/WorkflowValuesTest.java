@@ -15,6 +15,7 @@ import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.UUID;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.stream.Collectors;
@@ -119,6 +120,41 @@ class WorkflowValuesTest {
         return new Quote(4200, "tea");
       });
     }
+  }
+
+  static final class Ticket {
+    public UUID id = UUID.randomUUID();
+
+    public long getAge() {
+      return System.nanoTime();
+    }
+  }
+
+  static final class Unwritable {
+    public int getSize() {
+      throw new IllegalStateException();
+    }
+  }
+
+  @Test
+  void aGeneratedDefaultOfAnInputOrASignalWarns() {
+    node = TestNode.start(Host.builder().workflow(WorkflowType.of("Desk", Ticket.class, String.class).define((wf, input) -> {
+      wf.signal(Signal.of("odd", Unwritable.class));
+      return "" + wf.signal(Signal.of("next", Ticket.class)).id;
+    })));
+    Map<String, Object> complete = Map.of("id", UUID.randomUUID().toString());
+    assertEquals("[]", deskWarnings("complete", complete, complete));
+    assertTrue(deskWarnings("input", Map.of(), complete).contains("UNSTABLE_DEFAULT, message=the input lacks the field \"id\""));
+    assertTrue(deskWarnings("signal", complete, Map.of()).contains("UNSTABLE_DEFAULT, message=the signal \"next\" lacks the field \"id\""));
+  }
+
+  private String deskWarnings(String id, Object input, Object signal) {
+    var run = node.client().workflow(WorkflowType.of("Desk", Object.class, String.class), id);
+    run.start(input);
+    run.signal(Signal.of("odd", Object.class), Map.of());
+    run.signal(Signal.of("next", Object.class), signal);
+    run.result();
+    return run.status().warnings().toString();
   }
 
   private WorkflowRun<String, String> start(WorkflowDefinition.Body<String, String> function) {

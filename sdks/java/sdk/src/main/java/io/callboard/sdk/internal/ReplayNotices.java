@@ -56,6 +56,11 @@ final class ReplayNotices {
     send("FIELD_NOT_RESTORED", finding + "; if you have renamed the field, read the old name too, for example with @JsonAlias", false);
   }
 
+  void unstableDefault(String subject, String field) {
+    String finding = subject + " lacks the field \"" + field + "\", whose default has another value in each replay";
+    send("UNSTABLE_DEFAULT", finding + "; let the caller send the field, or generate the value in a step", false);
+  }
+
   /** Omits the exception's message, because callers can read warnings. */
   void unreadException(Throwable thrown) {
     String place = NativeWait.placeOf(thrown);

@@ -19,6 +19,7 @@ import io.callboard.sdk.StepContext;
 import io.callboard.sdk.Workflow;
 import io.callboard.sdk.WorkflowType;
 import io.callboard.sdk.internal.json.JsonCodec;
+import io.callboard.sdk.internal.json.UnstableDefaults;
 import io.callboard.type.v1.CallError;
 import io.callboard.type.v1.Payload;
 import java.util.ArrayList;
@@ -111,6 +112,7 @@ public final class WorkflowExecution {
         return fail(e);
       }
       try {
+        checkDefaults("the input", type.input(), turn.getPayload(), input);
         Payload result = encode(type.result(), bind.apply(input).call());
         return finish(WorkflowFinish.newBuilder(), TurnResult.newBuilder().setReply(result));
       } catch (Throwable e) {
@@ -216,6 +218,14 @@ public final class WorkflowExecution {
   public <T> Payload encodeArgument(Codec<T> codec, T value) {
     Payload payload = encode(codec, value);
     return codec instanceof JsonCodec<T> json ? json.withRepeatableSets(value, payload) : payload;
+  }
+
+  /** Warns if the class of an input or a signal has generated a value for a field that the caller omitted. */
+  public <T> void checkDefaults(String subject, Codec<T> codec, Payload sent, T value) {
+    Set<String> fields = codec instanceof JsonCodec<T> json ? UnstableDefaults.find(json, sent, value) : Set.of();
+    if (!fields.isEmpty()) {
+      requests.scheduler.locked(() -> requests.notices.unstableDefault(subject, fields.iterator().next()));
+    }
   }
 
   /** Throws if the current thread runs the body of a step. */
