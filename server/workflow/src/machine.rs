@@ -92,6 +92,8 @@ pub struct Run {
     setbacks: Setbacks,
     /// The execution has these while there is one.
     unclaimed: Unclaimed,
+    /// True if no host has received the function. The state cannot show this, because a step's start is not always stored.
+    has_not_begun: bool,
 }
 
 impl Run {
@@ -113,6 +115,7 @@ impl Run {
             unread_entries: None,
             setbacks: Setbacks::default(),
             unclaimed: Unclaimed::default(),
+            has_not_begun: false,
         }
     }
 
@@ -132,6 +135,7 @@ impl Run {
     fn begin_journal(&mut self, cx: &mut Context<'_>, input: Value, metadata: Metadata) {
         cx.record(Entry { value: Some(input), metadata, ..Entry::new(Event::Started) });
         self.execution = Some(Box::default());
+        self.has_not_begun = true;
     }
 
     // === requests of callers and other actors ===
@@ -173,8 +177,8 @@ impl Run {
             return Ok(());
         }
         self.state.check_unfinished()?;
-        let has_not_begun = self.state.operations == 0 && self.turn_id().is_none();
-        let needs_no_host = has_not_begun || self.state.blocked.is_some() && !self.state.has_undo;
+        let needs_no_host =
+            self.has_not_begun || self.state.blocked.is_some() && !self.state.has_undo;
         lifecycle::cancel(cx, &mut self.state, lifecycle::cancellation("cancelled", reason, by));
         if needs_no_host {
             self.end(cx, End::Failed);
@@ -335,6 +339,7 @@ impl Run {
     /// Records that the ready execution is sent to a host.
     pub fn on_dispatched(&mut self, cx: &Context<'_>, turn_id: u64) -> Option<WorkflowExecution> {
         let execution = self.execution.as_mut()?;
+        self.has_not_begun = false;
         execution.host.turn_id = Some(turn_id);
         execution.host.on_activity(cx.now.tick);
         self.state.retention_ms = cx.retention_ms;

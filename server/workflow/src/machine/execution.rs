@@ -219,7 +219,8 @@ impl Execution {
         if kind != Kind::Race {
             self.confirm(cx, state);
         }
-        match route(state, &self.history, request, kind, self.may_start(cx, state)) {
+        let known = (&self.history, &self.starter.unclaimed);
+        match route(state, known, request, kind, self.may_start(cx, state)) {
             Route::Replay { was_refused } => {
                 if was_refused {
                     self.compensation.count_refusal();

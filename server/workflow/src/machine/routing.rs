@@ -8,6 +8,7 @@ use super::{
     history::History,
     permits,
     request::{has_capacity, is_journal_full, journal_full, repeated_name},
+    updates::Unclaimed,
 };
 use crate::{
     journal::Kind,
@@ -25,7 +26,7 @@ pub(super) enum Route {
     Refuse(Stop),
     /// The request is routed again when the execution has advanced.
     Defer,
-    /// The operation is new. It has a stop if the host has started a step that the node would have refused.
+    /// The operation is new. It has a stop if a host has started a step that the node would have refused.
     Begin(Option<Stop>),
     Block(Box<Blocked>),
 }
@@ -33,7 +34,7 @@ pub(super) enum Route {
 /// `may_start` is true if the execution may begin operations that have an effect.
 pub(super) fn route(
     state: &RunState,
-    history: &History,
+    (history, unclaimed): (&History, &Unclaimed),
     request: &WorkflowRequest,
     kind: Kind,
     may_start: bool,
@@ -42,6 +43,7 @@ pub(super) fn route(
     let known = history.get(name);
     let refusal = history.refusal(name, request.shielded);
     let has_started = matches!(&request.request, Some(Request::Step(step)) if step.started);
+    let is_running = has_started || kind == Kind::Step && unclaimed.contains(name);
     match (kind, known) {
         (_, Some(known)) if !known.is_requested => Route::Replay { was_refused: known.is_refused },
         (Kind::Race, None) if is_journal_full(state) => Route::Block(journal_full()),
@@ -52,7 +54,7 @@ pub(super) fn route(
         (Kind::Patch, _) if let Some(is_new) = history.patch(name) => {
             Route::Answer(Response::Patched(is_new))
         }
-        _ if let Some(stop) = refusal.filter(|_| !has_started && kind != Kind::Patch) => {
+        _ if let Some(stop) = refusal.filter(|_| !is_running && kind != Kind::Patch) => {
             Route::Refuse(stop)
         }
         (_, Some(_)) => Route::Block(repeated_name(name)),

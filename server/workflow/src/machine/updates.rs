@@ -38,6 +38,10 @@ impl Unclaimed {
         self.updates.retain(|name, _| history.get(name).is_none());
     }
 
+    pub(super) fn contains(&self, name: &str) -> bool {
+        self.updates.contains_key(name)
+    }
+
     pub(super) fn take(&mut self, name: &str) -> Option<StepUpdate> {
         self.updates.remove(name)
     }

@@ -8,9 +8,9 @@ use callboard_proto::{
     types::v1::{CallError, Retry, RetryPolicy},
 };
 use callboard_types::limits;
-use callboard_workflow::{Message, Phase};
+use callboard_workflow::{Message, Phase, Run};
 
-use crate::fixture::{Fixture, Responses, report, value};
+use crate::fixture::{Fixture, Responses, context, report, value};
 
 fn step(attempts_max: u32, timeout_ms: u64) -> Request {
     let retry = Some(RetryPolicy { attempts_max, ..RetryPolicy::default() });
@@ -100,6 +100,23 @@ fn a_request_takes_over_the_attempt_whose_start_was_not_stored() {
     assert!(!update(&mut flow, None).0.stop);
     assert_eq!(flow.request("a", step(0, 0)), []);
     assert_eq!(update(&mut flow, Some("x")).1, [value("a", "x")]);
+}
+
+#[test]
+fn a_cancellation_waits_for_the_attempt_whose_start_was_not_stored() {
+    let mut flow = Fixture::start().after_crash();
+    update(&mut flow, None);
+    flow.apply(|run, cx| run.cancel(cx, "", "").expect("it is unfinished"));
+    assert_eq!(flow.request("a", step(0, 0)), []);
+    assert!(update(&mut flow, None).0.stop);
+    assert_eq!(update(&mut flow, Some("x")).1, [value("a", "x")]);
+}
+
+#[test]
+fn a_loaded_run_may_have_begun_and_is_replayed_after_a_cancellation() {
+    let mut run = Run::load(Fixture::start().run.state().clone());
+    run.cancel(&mut context(0), "", "").expect("it is unfinished");
+    assert!(run.begin_read());
 }
 
 #[test]
