@@ -5,7 +5,7 @@ from __future__ import annotations
 import enum
 import itertools
 import sys
-from collections import defaultdict
+from collections import defaultdict, deque
 from dataclasses import dataclass, field
 from datetime import date, datetime, timezone
 from decimal import Decimal
@@ -76,6 +76,7 @@ RECEIPT = Receipt(Decimal("0.10"), Duration(seconds=3))
 VALUES: list[Any] = [
     *(RECEIPT, User(id=UUID(int=1)), datetime(2030, 1, 2, tzinfo=timezone.utc), UUID(int=2)),
     *(Color.RED, Point(1, Decimal(2)), (1, "a"), (), {1, 2}, {3: b"x"}, {"a": [Color.RED, None]}),
+    deque([1, Decimal(2)], maxlen=2),
     *(Duration(), [Duration(seconds=1)], None, {"$pythonTypes": "os:system", "value": "x"}),
 ]
 
@@ -89,6 +90,11 @@ def a_declared_type_can_hold_messages_or_none() -> None:
     cases: list[Any] = [(Duration, None), (Duration | None, Duration()), (list[Receipt], [RECEIPT])]
     for kind, value in cases:
         assert StepCodec(kind).decode(StepCodec(kind).encode(value)) == value
+
+
+def a_declared_deque_keeps_its_bound() -> None:
+    codec = StepCodec(deque[int])
+    assert codec.decode(codec.encode(deque([1], maxlen=2))).maxlen == 2
 
 
 class Price(BaseModel):
@@ -122,6 +128,22 @@ def a_result_is_not_converted_a_second_time(is_declared: bool) -> None:
     assert b"secret" not in stored.data
     codec = StepCodec(Fee if is_declared else None)
     assert codec.decode(codec.encode(Fee(2))).cents == 200
+
+
+async def a_value_that_its_receiver_converts_again_gets_a_warning() -> None:
+    @workflow
+    async def charge(wf: Workflow, fee: Fee) -> int:
+        return fee.cents
+
+    @workflow
+    async def bill(wf: Workflow, dollars: int) -> int:
+        return await wf.child("charge", charge, Fee(dollars))
+
+    async with TestNode(bill, charge) as node:
+        for dollars in (0, 2):
+            run = bill.ref(node.client, str(dollars))
+            await run.run(dollars)
+            assert ("Fee.cents" in str((await run.status()).get("warnings"))) == (dollars != 0)
 
 
 @dataclass

@@ -25,7 +25,7 @@ from .sortedsets import with_stable_order
 from .stacktraces import stack_trace
 from .streamcalls import StreamCalls
 from .turnprotocols import Link
-from .unstablefields import find_generated
+from .unstablefields import find_changed, find_generated
 from .workflowdef import WorkflowDef
 from .workflowfailure import describe_failure
 from .workflowstep import ATTEMPT, StepBody, derive_key, describe_exception
@@ -115,6 +115,12 @@ class Execution:
         payload = Payload()
         if value is not None:
             fill_payload(payload, codec, value)
+        if path := find_changed(value, lambda: codec.decode(payload)):
+            self.warn(
+                "FIELD_NOT_STORED",
+                f"the receiver of an input, an argument or a result will read another value in "
+                f"{path}, because validators and __post_init__ run again; make them idempotent",
+            )
         return self.check_size(payload)
 
     def decode(self, codec: Codec[T], payload: Payload, subject: str) -> T:

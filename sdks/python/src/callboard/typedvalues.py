@@ -34,6 +34,7 @@ from .sortedsets import with_stable_order
 _MESSAGE = "message "
 _ZONE = "zone "
 _DEFAULTDICT = "defaultdict "
+_BOUNDED_DEQUE = "deque "
 _SEQUENCES = (list, tuple, set, frozenset, deque)
 _MAPPINGS = (Counter, OrderedDict, dict)
 #: The factories that a defaultdict keeps. A journal must not be able to name any other code.
@@ -60,6 +61,9 @@ def split(value: Any, *, sort: bool = False) -> tuple[Any, Any]:
     if kind is defaultdict and value.default_factory in _FACTORIES.values():
         plain, types = split(dict(value), sort=sort)
         return plain, [_DEFAULTDICT + value.default_factory.__name__, types]
+    if kind is deque and value.maxlen is not None:
+        plain, types = split(list(value), sort=sort)
+        return plain, [f"{_BOUNDED_DEQUE}{value.maxlen}", types]
     if dataclasses.is_dataclass(kind):
         return _split_fields(kind, jsonrecords.fields_to_send(value), sort)
     if isinstance(value, Mapping):
@@ -185,6 +189,8 @@ def _join(plain: Any, types: Any, find: Callable[[str], Any]) -> Any:
         return SCALARS[datetime].read(plain).astimezone(ZoneInfo(name.removeprefix(_ZONE)))
     if name.startswith(_DEFAULTDICT):
         return defaultdict(_FACTORIES[name.removeprefix(_DEFAULTDICT)], _join(plain, parts, find))
+    if name.startswith(_BOUNDED_DEQUE):
+        return deque(_join(plain, parts, find), int(name.removeprefix(_BOUNDED_DEQUE)))
     if name.startswith(_MESSAGE):
         name, data = name.removeprefix(_MESSAGE), base64.b64decode(plain)
         return read_message(Payload(content_type=PROTOBUF, type_url=name, data=data))

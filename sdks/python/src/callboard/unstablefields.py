@@ -1,4 +1,4 @@
-"""Finds the fields that a replay does not see as the first execution did."""
+"""Finds the fields whose values do not survive the journal."""
 
 from __future__ import annotations
 
@@ -8,8 +8,7 @@ from collections.abc import Callable, Iterator
 from datetime import date
 from typing import Any, NamedTuple
 
-from .errors import PayloadError
-from .valuedetails import is_model, parts_of
+from .valuedetails import SCALARS, is_model, parts_of
 
 _CLASSES_CACHED_MAX = 1_024
 _PLAIN = (type(None), str, int, float, bool)
@@ -38,15 +37,24 @@ def find_generated(value: object, decode: Callable[[], object]) -> str | None:
     return None
 
 
-def find_unstored(value: object, decode: Callable[[], object]) -> str | None:
-    """Names an excluded or private field of a model, whose value the decoded result lacks."""
+def find_changed(
+    value: object, decode: Callable[[], object], *, hidden: bool = False
+) -> str | None:
+    """Names a field that has another value after decoding, for example because a validator has
+    converted it again. With `hidden`, the excluded and private fields of models count too.
+    """
     decode = functools.cache(decode)
     try:
         for path, record in _records(value, ()):
-            for name in _fields_of(record.__class__).hidden:
-                if _differs(record, _at(decode(), path), name):
-                    return f"{type(record).__name__}.{name}"
-    except PayloadError:  # The function gets this error when it reads the result.
+            other = _at(decode(), path)
+            kind: Any = type(record)
+            if not isinstance(other, kind):
+                continue
+            names = [name for name, part in parts_of(record).items() if isinstance(part, SCALARS)]
+            for name in (*names, *(_fields_of(kind).hidden if hidden else ())):
+                if _differs(record, other, name):
+                    return f"{kind.__name__}.{name}"
+    except Exception:  # The reader of the value gets this error.
         pass
     return None
 

@@ -18,7 +18,8 @@ from . import jsontext
 from .errors import PayloadError, UnfitError
 
 Details = dict[str, Any]
-_COMPARED = (type(None), str, int, float, Decimal, date, timedelta)
+#: The types whose values are compared.
+SCALARS = (type(None), str, int, float, Decimal, date, timedelta)
 
 
 def zone_of(value: object) -> str | None:
@@ -88,6 +89,8 @@ def is_model(value: object) -> bool:
 
 
 def _has_lost_type(value: Any, decoded: Any, in_model: bool) -> bool:
+    if isinstance(value, deque) and value.maxlen not in (None, getattr(decoded, "maxlen", None)):
+        return True
     if type(value) is type(decoded):
         return in_model and isinstance(value, dict) and value.keys() != decoded.keys()
     if is_model(value):
@@ -99,7 +102,7 @@ def _has_changed(value: Any, decoded: Any) -> bool:
     """Decoding runs validators and `__post_init__` again, which may convert a value twice."""
     if isinstance(value, (list, tuple, deque)) and type(value) is type(decoded):
         return len(value) != len(decoded)
-    return isinstance(value, _COMPARED) and value != decoded
+    return isinstance(value, SCALARS) and value != decoded
 
 
 def parts_of(value: Any) -> dict[Any, Any]:

@@ -30,7 +30,7 @@ from .stepvalues import StepCodec, fingerprint
 from .streams import StreamType, stream_name
 from .streamwriter import StreamWriter
 from .times import millis, to_millis
-from .unstablefields import find_unstored
+from .unstablefields import find_changed
 from .workflowdef import Duration, Signal, WorkflowDef
 from .workflowoptions import Limit, Received, StepOptions
 from .workflowstep import ATTEMPT, STEP, Attempt, StepBody
@@ -145,11 +145,11 @@ class Workflow:
                     f"the result of step {name!r} is too large to keep its time zones, subclasses "
                     "and unset fields; return less",
                 )
-            if path := find_unstored(value, lambda: codec.decode(payload)):
+            if path := find_changed(value, lambda: codec.decode(payload), hidden=True):
                 execution.warn(
                     "FIELD_NOT_STORED",
-                    f"the result of step {name!r} has lost the excluded or private field {path}; "
-                    "return it in an ordinary field",
+                    f"the result of step {name!r} has lost the value of {path}, which is excluded, "
+                    "private or changed by a serializer; return it in an ordinary field",
                 )
             return payload
 
