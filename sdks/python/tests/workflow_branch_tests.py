@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import io
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import pytest
@@ -147,6 +148,30 @@ async def an_undo_waits_for_the_thread_of_a_cancelled_body(server: str) -> None:
         with pytest.raises(ActorError, match="SOLD_OUT"):
             await trip.ref(client, "r").run()
     assert undone.is_set() and overtaken == [False]
+
+
+async def an_undo_waits_for_the_queued_threads_of_a_failed_body(server: str) -> None:
+    undone = threading.Event()
+    overtaken: list[bool] = []
+
+    async def fail() -> None:
+        raise ConnectionError
+
+    async def upload() -> None:
+        loop = asyncio.get_running_loop()
+        jobs = [loop.run_in_executor(pool, lambda: overtaken.append(undone.wait(1))) for _ in "abc"]
+        jobs.pop().cancel()
+        await asyncio.gather(*jobs, fail())
+
+    @workflow
+    async def publish(wf: Workflow, _: None) -> None:
+        await wf.step("upload", upload, retry=RetryPolicy(1), undo=lambda _: undone.set())
+
+    with ThreadPoolExecutor(1) as pool:
+        async with served(server, publish) as client:
+            with pytest.raises(CallError, match="ConnectionError"):
+                await publish.ref(client, "r").run()
+    assert undone.is_set() and overtaken == [False, False]
 
 
 async def a_step_keeps_the_resources_of_its_function_after_the_turn(server: str) -> None:

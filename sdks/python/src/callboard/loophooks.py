@@ -112,5 +112,6 @@ class _Hooks:
             return owner.await_thread(outside().run(self._run_in_executor, executor, func, *args))
         step = STEP.get()
         if step is not None and (executor is None or isinstance(executor, ThreadPoolExecutor)):
-            func = functools.partial(step.run_in_thread, func)
+            submit = functools.partial(self._run_in_executor, executor)
+            return step.run_in_thread(submit, functools.partial(func, *args))
         return self._run_in_executor(executor, func, *args)

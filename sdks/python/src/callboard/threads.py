@@ -149,7 +149,8 @@ async def join(job: Future[Any]) -> None:
     while not ended.done():
         with contextlib.suppress(asyncio.CancelledError):
             await asyncio.wait([ended])
-    ended.exception()  # marks the exception as retrieved
+    if not ended.cancelled():
+        ended.exception()  # marks the exception as retrieved
 
 
 def _finished(taken: list[float], method: Callable[..., Any], *arguments: object) -> Any:

@@ -111,16 +111,28 @@ class RunningStep:
         if self._task is not None:
             self._task.cancel()
 
-    def run_in_thread(self, function: Callable[..., object], *arguments: object) -> object:
-        """Runs a function that the body has passed to a thread pool."""
+    def run_in_thread(
+        self,
+        submit: Callable[[Callable[[], object]], asyncio.Future[Any]],
+        job: Callable[[], object],
+    ) -> asyncio.Future[Any]:
+        """Submits a job that the body has passed to a thread pool, and notes when it ends."""
         ended: Future[None] = Future()
-        ended.set_running_or_notify_cancel()
+
+        def run() -> object:
+            if not ended.set_running_or_notify_cancel():
+                return None
+            try:
+                return job()
+            finally:
+                ended.set_result(None)
+
+        result = submit(run)
         self._busy_threads.add(ended)
-        try:
-            return function(*arguments)
-        finally:
-            self._busy_threads.discard(ended)
-            ended.set_result(None)
+        ended.add_done_callback(self._busy_threads.discard)
+        # This has no effect on a job that has started.
+        result.add_done_callback(lambda _: ended.cancel())
+        return result
 
     def write_stream(self, stream: ids.ActorId) -> StreamWriter:
         """Returns a writer whose part has the step's name."""
@@ -167,11 +179,14 @@ class RunningStep:
         self._task = asyncio.current_task()
         if self.attempt.aborted.is_set():
             self.abort()
+        has_returned = False
         try:
-            return await value
+            value = await value
+            has_returned = True
+            return value
         finally:
             self._task = None
-            # An abort cancels `asyncio.to_thread`, but its thread can still take effect.
-            if self.attempt.aborted.is_set():
+            # The thread of `asyncio.to_thread` can take effect after an abort or an exception.
+            if self.attempt.aborted.is_set() or not has_returned:
                 for thread in self._busy_threads.copy():
                     await join(thread)
