@@ -141,6 +141,10 @@ func newStep[T any](x *execution, settings *hostv1.StepOperation, body func(*Ste
 		if err != nil {
 			return invalidResult(err), nil
 		}
+		if mediaType(payload) == mediaJSON && !exactjson.KeepsTypes(reflect.ValueOf(&value).Elem()) {
+			x.warn(branches.FieldNotStored, fmt.Sprintf("the result of the step %q has a value in an interface that the function "+
+				"receives as another type, such as an int as a json.Number; use a typed field", request.Name))
+		}
 		return &hostv1.StepReport{Outcome: &hostv1.StepReport_Value{Value: payload}}, nil
 	}}
 }

@@ -111,6 +111,17 @@ func TestOnlyARenamedFieldOfAResultWarns(t *testing.T) {
 	failsWith(t, warnings(t, node), `FIELD_NOT_RESTORED the stored result of the step "renamed" has the field "amount"`)
 }
 
+func TestOnlyAResultThatLosesATypeWarns(t *testing.T) {
+	node := startRun(t, alwaysReplay, func(wf *workflow, _ string) (string, error) {
+		for i, value := range []any{"text", []any{true, nil}, 3} {
+			_, _ = callboard.Step(wf, fmt.Sprint(i), func(*stepContext) (map[string]any, error) { return map[string]any{"n": value}, nil })
+		}
+		return "", nil
+	})
+	runResult(t, node)
+	failsWith(t, warnings(t, node), `FIELD_NOT_STORED the result of the step "2"`)
+}
+
 type httpError struct{ status int }
 
 var errGone = errors.New("gone")
@@ -335,7 +346,7 @@ func TestValuesThatCannotBeStoredAreExplained(t *testing.T) {
 			_ = ctx.Heartbeat(struct{ Err error }{errGone})
 			return none{}, nil
 		})
-		_, err := echo(wf, "hidden", httpError{1})
+		_, err := echo(wf, "hidden", struct{ status int }{1})
 		return "", err
 	})
 	node := callboardtest.Start(t, definition)

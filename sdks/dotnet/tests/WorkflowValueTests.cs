@@ -27,6 +27,19 @@ internal static class WorkflowValueTests
         Contains("The stored result of the step renamed has the field amount", await WarningsAsync(node));
     }
 
+    public static async Task AResultThatLosesAComparerOrATypeWarns()
+    {
+        static async Task<string> WarningsOfAsync<T>(T result)
+        {
+            await using var node = await StartAsync(async (wf, _) => $"{await wf.StepAsync("read", _ => Task.FromResult(result))}");
+            await Run(node).ResultAsync();
+            return await WarningsAsync(node);
+        }
+        Equal("", await WarningsOfAsync(new Dictionary<string, SortedSet<int>> { ["a"] = [1] }));
+        Contains("a HashSet that has a comparer", await WarningsOfAsync(new HashSet<string>(StringComparer.OrdinalIgnoreCase)));
+        Contains("a Boolean that is declared as object", await WarningsOfAsync(new Dictionary<string, object> { ["ok"] = true }));
+    }
+
     public static async Task AGeneratedDefaultOfAnInputOrASignalWarns()
     {
         await using var node = await TestNode.StartAsync(new ActorHost().Add<Desk>());

@@ -49,11 +49,16 @@ internal static class JsonCodec
     }
 
     /// <summary>Encodes a value, and rejects it unless it can be read back unchanged.</summary>
-    public static JsonElement Write(object? value, Type type, string name, bool isState = false)
+    public static JsonElement Write(object? value, Type type, string name, bool isState = false, Action<string>? onLostBehavior = null)
     {
         type = type == typeof(object) && value is not null && !isState ? ContractOf(value.GetType()) : type;
         var json = Encode(value, type, name);
-        new RoundTrip(isState).Compare(name, value, Read(json, type, name));
+        var roundTrip = new RoundTrip(isState);
+        roundTrip.Compare(name, value, Read(json, type, name));
+        if (roundTrip.LostBehavior is { } loss)
+        {
+            onLostBehavior?.Invoke(loss);
+        }
         return json;
     }
 

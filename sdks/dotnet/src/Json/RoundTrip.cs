@@ -15,10 +15,15 @@ internal sealed class RoundTrip(bool isState)
     private const string Changed = "would not be read back unchanged. Mark a non-public member with [JsonInclude] or [JsonIgnore], "
         + "and move a member of a collection class to an enclosing record";
 
+    private const string LostComparer = "has a comparer, which JSON cannot store. Normalize the keys instead";
+
     private static readonly string[] CollectionMembers = ["Count", "Length", "Capacity", "Comparer", "Keys", "Values", "IsReadOnly"];
     private static readonly ConcurrentDictionary<Type, (string Step, FieldInfo Field, bool IsData)[]> Fields = new();
 
     private readonly List<object> _path = [];
+
+    /// <summary>Describes a difference that a message may have, because its data still arrives.</summary>
+    public string? LostBehavior { get; private set; }
 
     /// <summary>Throws if the copy differs. <paramref name="step"/> is a list index, or the text to add to the path.</summary>
     public void Compare(object step, object? value, object? copy)
@@ -80,7 +85,11 @@ internal sealed class RoundTrip(bool isState)
     {
         Require(!copy.GetType().Name.EndsWith("Stack`1", StringComparison.Ordinal), "is a stack, which is read in reverse order. Use a List");
         // A message's receiver builds its own collection, so only the data must arrive.
-        Require(!isState || Equals(ComparerOf(value), ComparerOf(copy)), "has a comparer, which JSON cannot store. Normalize the keys instead");
+        if (!Equals(ComparerOf(value), ComparerOf(copy)))
+        {
+            Require(!isState, LostComparer);
+            LostBehavior = $"a {value.GetType().Name.Split('`')[0]} that {LostComparer}";
+        }
         CompareFields(value, copy, onlyData: !isState);
     }
 
@@ -108,6 +117,10 @@ internal sealed class RoundTrip(bool isState)
     /// <summary>A member of the type <c>object</c> is read as a JsonElement, so it may hold only JSON's own types.</summary>
     private void CompareUntyped(object value, JsonElement json)
     {
+        if (value is not JsonElement)
+        {
+            LostBehavior = $"a {value.GetType().Name.Split('`')[0]} that is declared as object, and is read as a JsonElement. Declare its type";
+        }
         switch (value)
         {
             case double.NaN or > double.MaxValue or < double.MinValue or float.NaN or > float.MaxValue or < float.MinValue:

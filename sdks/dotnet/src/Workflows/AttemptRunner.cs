@@ -101,7 +101,8 @@ internal sealed class AttemptRunner(Execution execution, Callbacks callbacks, Ac
             var value = await body(attempt);
             await attempt.Writers!.CloseAsync();
             hasReturned = true;
-            return new { Value = execution.Checked(JsonCodec.Write(value, typeof(T), "result")) };
+            var json = JsonCodec.Write(value, typeof(T), "result", onLostBehavior: loss => execution.Requests.Guard.OnIncompleteResult(name, loss));
+            return new { Value = execution.Checked(json) };
         }
         catch (Exception error)
         {

@@ -14,6 +14,7 @@ internal sealed class ReplayGuard(RequestChannel requests, Action<string, Except
     private const string UnreadException = "UNREAD_EXCEPTION";
     private const string ArgumentsChanged = "ARGUMENTS_CHANGED";
     private const string ErrorNotRestored = "ERROR_NOT_RESTORED";
+    private const string FieldNotStored = "FIELD_NOT_STORED";
     private const string FieldNotRestored = "FIELD_NOT_RESTORED";
     private const string UnstableDefault = "UNSTABLE_DEFAULT";
     private const string ThreadPoolWaits = "I/O or of the thread pool (such as Task.Run, Task.WhenEach, ReadAllAsync, RunContinuationsAsynchronously "
@@ -82,6 +83,8 @@ internal sealed class ReplayGuard(RequestChannel requests, Action<string, Except
     public void OnLostFields(string operation, string fields) => Warn(ErrorNotRestored, () =>
         $"The error of the operation {operation} has lost data in {fields}. The journal omits credentials, large values, and values that JSON "
         + "cannot restore exactly. Inspect the exception inside the step, or give such fields plain data types.");
+
+    public void OnIncompleteResult(string step, string loss) => Warn(FieldNotStored, () => $"The result of the step {step} contains {loss}.");
 
     public void OnRenamedField(string step, string field) => Warn(FieldNotRestored, () =>
         $"The stored result of the step {step} has the field {field}, which its type no longer reads, and lacks another field. "

@@ -14,6 +14,7 @@ const (
 	OuterHandle       = "OUTER_HANDLE"
 	UnreadException   = "UNREAD_EXCEPTION"
 	ArgumentsChanged  = "ARGUMENTS_CHANGED"
+	FieldNotStored    = "FIELD_NOT_STORED"
 	FieldNotRestored  = "FIELD_NOT_RESTORED"
 	ErrorNotRestored  = "ERROR_NOT_RESTORED"
 )
