@@ -15,6 +15,7 @@ import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.TreeMap;
 import java.util.UUID;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicBoolean;
@@ -71,6 +72,19 @@ class WorkflowValuesTest {
     });
     assertEquals("DECLINED", run.result());
     assertEquals(List.of(), run.status().warnings());
+  }
+
+  record Headers(TreeMap<String, String> byName) {}
+
+  @Test
+  void onlyAResultThatLosesItsComparatorWarns() {
+    var run = start((wf, input) -> {
+      wf.step("natural", Headers.class, step -> new Headers(new TreeMap<>()));
+      wf.step("caseless", Headers.class, step -> new Headers(new TreeMap<>(String.CASE_INSENSITIVE_ORDER)));
+      return "";
+    });
+    run.result();
+    assertEquals("a collection in the result of the step \"caseless\" has lost its comparator", run.status().warnings().get(0).message().split(";")[0]);
   }
 
   record Tags(Set<String> unordered, Set<String> ordered) {}

@@ -51,6 +51,11 @@ final class ReplayNotices {
     send("ERROR_NOT_RESTORED", finding + "; inspect the exception inside the step, give such fields concrete types, or make them transient", false);
   }
 
+  void collectionNotStored(String step, String property) {
+    String finding = "a collection in the result of the step \"" + step + "\" has lost its " + property;
+    send("FIELD_NOT_STORED", finding + "; rebuild it in the constructor of the class that contains it, or use a plain collection", false);
+  }
+
   void fieldNotRestored(String step, String field) {
     String finding = "the stored result of the step \"" + step + "\" has the field \"" + field + "\", which its type no longer reads, and lacks another field";
     send("FIELD_NOT_RESTORED", finding + "; if you have renamed the field, read the old name too, for example with @JsonAlias", false);

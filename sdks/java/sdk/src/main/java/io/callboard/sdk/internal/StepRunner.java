@@ -68,7 +68,8 @@ record StepRunner<T>(WorkflowExecution execution, String name, Codec<T> codec, W
     try {
       Payload payload = execution.encode(codec, value);
       // A codec may write a class that it cannot read. Such a result could not be replaced once it is stored.
-      codec.decode(payload);
+      T decoded = codec.decode(payload);
+      execution.checkCollections(name, codec, value, decoded);
       return StepReport.newBuilder().setValue(payload).build();
     } catch (RuntimeException | StackOverflowError e) {
       return StepReport.newBuilder().setInvalidResult(Objects.requireNonNullElse(e.getMessage(), e.toString())).build();

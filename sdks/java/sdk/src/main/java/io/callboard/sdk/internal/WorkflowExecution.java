@@ -18,6 +18,7 @@ import io.callboard.sdk.ErrorCode;
 import io.callboard.sdk.StepContext;
 import io.callboard.sdk.Workflow;
 import io.callboard.sdk.WorkflowType;
+import io.callboard.sdk.internal.json.ContainerProperties;
 import io.callboard.sdk.internal.json.JsonCodec;
 import io.callboard.sdk.internal.json.UnstableDefaults;
 import io.callboard.type.v1.CallError;
@@ -225,6 +226,13 @@ public final class WorkflowExecution {
     Set<String> fields = codec instanceof JsonCodec<T> json ? UnstableDefaults.find(json, sent, value) : Set.of();
     if (!fields.isEmpty()) {
       requests.scheduler.locked(() -> requests.notices.unstableDefault(subject, fields.iterator().next()));
+    }
+  }
+
+  /** Warns if a collection in a step's result behaves differently after decoding. */
+  <T> void checkCollections(String step, Codec<T> codec, T value, T decoded) {
+    if (codec instanceof JsonCodec<T>) {
+      ContainerProperties.report(value, decoded, lost -> requests.scheduler.locked(() -> requests.notices.collectionNotStored(step, lost)));
     }
   }
 

@@ -17,18 +17,25 @@ import java.util.SortedMap;
 import java.util.SortedSet;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.PriorityBlockingQueue;
+import java.util.function.BiConsumer;
+import java.util.function.Consumer;
 
 /**
- * Detects collections in a state that would lose their comparator, capacity or eviction policy in
+ * Detects collections in a state or in a step's result that would lose their comparator, capacity or eviction policy in
  * JSON. A separate check is needed because {@code equals} ignores these properties.
  */
-final class ContainerProperties {
+public final class ContainerProperties {
   private static final String REMEDY = "; rebuild the collection in the constructor of the class"
       + " that contains it, or use a plain collection";
 
   private final Set<Object> seen = Collections.newSetFromMap(new IdentityHashMap<>());
 
-  private ContainerProperties() {}
+  /** Receives the path of a collection, and the name of its lost property. */
+  private final BiConsumer<String, String> onLost;
+
+  private ContainerProperties(BiConsumer<String, String> onLost) {
+    this.onLost = onLost;
+  }
 
   /**
    * Compares a value with the result of encoding and decoding it.
@@ -36,17 +43,25 @@ final class ContainerProperties {
    * @throws InvalidValueException if a collection in the value would behave differently after decoding
    */
   static void check(Object was, Object is) {
-    new ContainerProperties().compare(was, is, "");
+    new ContainerProperties((path, lost) -> {
+      throw new InvalidValueException(path, "the collection would be decoded without its " + lost + REMEDY, null);
+    }).compare(was, is, "");
   }
 
-  /** Throws if a collection in the decoded copy {@code is} has lost a property of the original {@code was}. */
+  /** Like {@link #check}, but passes on the name of each lost property. */
+  public static void report(Object was, Object is, Consumer<String> onLost) {
+    new ContainerProperties((path, lost) -> onLost.accept(lost)).compare(was, is, "");
+  }
+
+  /** Finds the collections in the decoded copy {@code is} that have lost a property of the original {@code was}. */
   private void compare(Object was, Object is, String path) {
     if (isScalar(was) || is == null || was == is) {
       return;
     }
     String lost = lost(was, is);
     if (lost != null) {
-      throw new InvalidValueException(path, "the collection would be decoded without its " + lost + REMEDY, null);
+      onLost.accept(path, lost);
+      return;
     }
     if (was instanceof Map<?, ?> map && is instanceof Map<?, ?> other) {
       map.forEach(
