@@ -417,7 +417,7 @@ impl Execution {
             return false;
         }
         match (receiver, skippable) {
-            (_, Some(rank)) => matching::skip(cx, state, &mut self.history, rank),
+            (_, Some(rank)) => self.history.pass(rank),
             (Some(receiver), _) => receiver.receive(cx, state, &self.history),
             (None, None) => return self.pacing.release(cx, &mut self.history, &mut self.host),
         }
@@ -446,7 +446,7 @@ impl Execution {
         } else if let Some(last) = self.last_request.take_if(|last| {
             !last.awaits_clean_up(cx, state, (&self.history, &mut self.host, &self.pacing))
         }) {
-            self.status.store(cx, state);
+            self.on_settled(cx, state);
             self.end =
                 last.apply(cx, state, (&self.history, &mut self.host, &mut self.compensation));
         } else if let Some(at) = self.starter.next(state) {
@@ -501,7 +501,7 @@ impl Execution {
             return self.divergence.on_stall(cx, state, problem, parts);
         }
         if self.history.is_replayed() {
-            self.status.store(cx, state);
+            self.on_settled(cx, state);
         }
         let is_ending = self.last_request.as_ref().is_some_and(|it| it.is_recent(cx.now.tick));
         let end = End::of_idle(cx, state, silent_ms).filter(|_| !has_detached && !is_ending);
@@ -509,6 +509,12 @@ impl Execution {
             end.map(|end| if self.is_dry_run { end } else { idle::unless_stalled(state, end) });
         self.has_progressed |= matches!(end, Some(End::Suspended)) || !idle::may_block_again(state);
         end
+    }
+
+    /// Handles a function that has passed its journal, and is idle or has ended.
+    fn on_settled(&mut self, cx: &mut Context<'_>, state: &mut RunState) {
+        self.status.store(cx, state);
+        matching::check_patches(cx, state, &self.history);
     }
 
     pub(super) fn mismatch(&self) -> Option<Box<Blocked>> {

@@ -76,6 +76,8 @@ pub(super) struct History {
     patches: BTreeMap<String, bool>,
     /// The names of the patches that have chosen the new code.
     new_patches: BTreeMap<Rank, String>,
+    /// Those that the replay has passed, and that the code has not requested since.
+    passed_patches: BTreeSet<String>,
     cancelled_at: Option<Rank>,
     failing_at: Option<Rank>,
     /// The entries of the decisions that the replay has not reached: races, a cancellation and a failure.
@@ -243,6 +245,7 @@ impl History {
     /// Records that a request waits for a known operation.
     pub(super) fn wait(&mut self, name: &str, index: u32) {
         let Some(known) = self.known.get_mut(name) else { return };
+        self.passed_patches.remove(name);
         if !std::mem::replace(&mut known.is_requested, true) {
             self.unrequested.0 -= 1;
             self.unrequested.1 -= usize::from(known.is_required);
@@ -402,10 +405,15 @@ impl History {
         self.patches.get(name).copied()
     }
 
-    /// Passes an outcome that the code has not requested. Returns its name if it is a patch that has chosen the new code.
-    pub(super) fn pass(&mut self, rank: Rank) -> Option<String> {
+    /// Passes an outcome that the code has not requested. A branch that was slow to start may still do so.
+    pub(super) fn pass(&mut self, rank: Rank) {
         self.order.remove(rank);
-        self.new_patches.remove(&rank)
+        self.passed_patches.extend(self.new_patches.remove(&rank));
+    }
+
+    /// Returns a patch that has chosen the new code, and that the code has left out.
+    pub(super) fn ignored_patch(&self) -> Option<&String> {
+        self.passed_patches.first()
     }
 
     /// Returns the name and the label of the first required operation that the code has not requested.

@@ -5,7 +5,6 @@ use callboard_proto::host::v1::{WorkflowRequest, workflow_request::Request};
 use super::{
     history::History,
     lifecycle::warn,
-    order::Rank,
     request::{self, code_changed, describe},
 };
 use crate::{
@@ -58,9 +57,9 @@ pub(super) fn check(
     Ok(())
 }
 
-/// Passes an outcome that the code need not request. A removed condition looks like a rollback, so both only warn.
-pub(super) fn skip(cx: &mut Context<'_>, state: &mut RunState, history: &mut History, rank: Rank) {
-    if let Some(name) = history.pass(rank) {
+/// Checks a function that is idle or has ended. A removed condition looks like a rollback, so both only warn.
+pub(super) fn check_patches(cx: &mut Context<'_>, state: &mut RunState, history: &History) {
+    if let Some(name) = history.ignored_patch() {
         let text = format!(
             "the run has taken the new path at `patched` {name:?}, but has continued on code without that call. After a \
              rollback, it has thus mixed both paths. This is harmless if the code has only the new path"
