@@ -246,6 +246,8 @@ impl QueriesService for QueryAdmin {
         let auth = AuthContext::of(&request);
         let request = request.into_inner();
         let mut response = ListIndexesResponse::default();
+        // A caller that has just changed the rollout must not be told that no declarations are changing.
+        self.reconciler.metadata.catch_up().await;
         for actor_type in self.types(&auth, &request.system, &request.r#type)? {
             response.indexes.extend(actor_type.queries.current_indexes().map(|index| {
                 IndexStatus {

@@ -53,6 +53,12 @@ impl MetadataWriter {
         }
     }
 
+    /// Waits until the catalog has all changes that the control plane has acknowledged on this node.
+    pub(crate) async fn catch_up(&self) {
+        let version = self.directory.view().borrow().version;
+        self.catalog.clone().wait_for(version).await;
+    }
+
     /// Marks a type as needing a rebuild, if it is a projection. Call it before the change that makes the projection wrong.
     pub(crate) async fn mark_damaged(&self, type_id: u32, cause: &str) -> Result<(), CallError> {
         let view = Arc::clone(&self.catalog.load().view);
