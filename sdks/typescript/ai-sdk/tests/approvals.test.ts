@@ -93,6 +93,7 @@ test("a cancellation during the wait fails the stream", async () => {
   await node.settle();
   await run.cancel();
   assert.equal((await streamed()).status, "failed");
+  await assert.rejects(run.result(), { reason: "RUN_CANCELLED" });
 });
 
 test("parallel agents receive their own decisions and stops, and are refused without signals of their own", async () => {
