@@ -69,7 +69,7 @@ impl Compensation {
             None if has_function_ended => None,
             None => return true,
             // The host learns of a compensation only when its function requests the operation.
-            Some(undo) if undo.name == self.undoing || !is_requested(history, &undo.of) => {
+            Some(undo) if undo.name == self.undoing || !history.is_requested(&undo.of) => {
                 return false;
             }
             Some(undo) => {
@@ -93,7 +93,7 @@ impl Compensation {
     pub(super) fn problem(&self, state: &RunState, history: &History) -> Option<Box<Blocked>> {
         let undo = history.undo.next()?;
         let is_due = self.has_waiter() && have_operations_ended(state, history);
-        (is_due && !is_requested(history, &undo.name)).then(|| missing(&undo.of))
+        (is_due && !history.is_requested(&undo.name)).then(|| missing(&undo.of))
     }
 }
 
@@ -122,10 +122,6 @@ fn have_operations_ended(state: &RunState, history: &History) -> bool {
 /// Returns true while a branch that the failure has stopped may request a clean-up, of which the run must warn.
 fn may_branches_react(cx: &mut Context<'_>, history: &History, host: &mut HostLink) -> bool {
     history.waiters_peak() > 1 && (host.may_react(cx) || history.peek().is_some())
-}
-
-fn is_requested(history: &History, name: &str) -> bool {
-    history.get(name).is_some_and(|known| known.is_requested)
 }
 
 pub(super) fn missing(operation: &str) -> Box<Blocked> {

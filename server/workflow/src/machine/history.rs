@@ -236,6 +236,11 @@ impl History {
         self.known.get(name)
     }
 
+    /// Returns true if this execution has requested the operation.
+    pub(super) fn is_requested(&self, name: &str) -> bool {
+        self.get(name).is_some_and(|known| known.is_requested)
+    }
+
     /// Returns true if the journal has the permit of this limit, and the function has not received it yet.
     pub(super) fn has_grant(&self, name: &str) -> bool {
         let outcome = self.get(name).and_then(|it| it.outcome.as_deref());

@@ -15,10 +15,6 @@ use crate::{
     value::Address,
 };
 
-fn is_requested(history: &History, name: &str) -> bool {
-    history.get(name).is_some_and(|it| it.is_requested)
-}
-
 /// Returns a limit that the code no longer requests, and that holds a permit of `limiter`.
 fn unused_limit(state: &RunState, history: &History, limiter: &Address) -> Option<String> {
     let is_unused =
@@ -49,7 +45,7 @@ pub(super) fn release_moved(
 pub(super) fn reuse(cx: &mut Context<'_>, state: &mut RunState, history: &History) -> bool {
     let mut found = None;
     for (at, pending) in state.waiting.iter().enumerate() {
-        if pending.state != Phase::Queued || !is_requested(history, &pending.name) {
+        if pending.state != Phase::Queued || !history.is_requested(&pending.name) {
             continue;
         }
         match pending.peer.as_ref().and_then(|it| unused_limit(state, history, it)) {

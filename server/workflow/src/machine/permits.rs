@@ -46,9 +46,8 @@ pub(super) fn decline_unused(cx: &mut Context<'_>, state: &mut RunState) {
 
 /// Returns the oldest limit for which the function waits, and behind which it may yet request stored operations.
 pub(super) fn awaited_in_replay<'a>(state: &'a RunState, history: &History) -> Option<&'a Pending> {
-    let is_requested = |it: &Pending| history.get(&it.name).is_some_and(|it| it.is_requested);
     let mut limits = state.waiting.iter().filter(|it| it.kind == Kind::Limit);
-    limits.find(|it| (it.in_replay || !it.ordered) && is_requested(it))
+    limits.find(|it| (it.in_replay || !it.ordered) && history.is_requested(&it.name))
 }
 
 /// The limits whose permits an earlier execution has released, and this one has not.
