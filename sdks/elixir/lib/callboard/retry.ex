@@ -11,7 +11,8 @@ defmodule Callboard.Retry do
   @node_failures ~w(CONNECTION_LOST TLS_FAILED SHUTTING_DOWN LEASE_LOST NOT_OWNER STORE_UNAVAILABLE)
   @unknown_outcomes ~w(CONNECTION_LOST CANCELLED DEADLINE_EXCEEDED INTERNAL LEASE_LOST
                        OUTCOME_UNKNOWN STORE_UNAVAILABLE)
-  @earlier_attempt "an earlier attempt may have run, so a retry needs the same idempotency key"
+  @earlier_attempt "an earlier attempt may have run, so a retry needs the same idempotency key; " <>
+                     "the last attempt failed: "
 
   @doc "Calls `attempt` with a node until it succeeds. Only a request without effects may omit the deadline."
   @spec run(Client.t(), HTTP.deadline(), (HTTP.origin() -> Callboard.result())) ::
@@ -20,6 +21,13 @@ defmodule Callboard.Retry do
 
   def run(client, deadline, attempt),
     do: run(client, min(deadline, HTTP.deadline(@retry_window)), attempt, @first_pause, false)
+
+  @doc "Removes the advice about idempotency keys from the result of a call that has no effect."
+  @spec read_only(Callboard.result()) :: Callboard.result()
+  def read_only({:error, %Error{kind: :platform, message: @earlier_attempt <> message} = error}),
+    do: {:error, %{error | message: message}}
+
+  def read_only(result), do: result
 
   defp run(client, deadline, attempt, backoff, may_have_run) do
     index = :atomics.get(client.current, 1)
@@ -54,7 +62,7 @@ defmodule Callboard.Retry do
 
   # A refusal says that the call was not run, which is true only of the last attempt.
   defp final(%Error{kind: :platform} = error, true),
-    do: %{error | message: "#{@earlier_attempt}; the last attempt failed: #{error.message}"}
+    do: %{error | message: @earlier_attempt <> error.message}
 
   defp final(error, _may_have_run), do: error
 end

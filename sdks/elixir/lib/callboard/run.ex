@@ -5,7 +5,7 @@ defmodule Callboard.Run do
   `{:cast, run, {"signal.NAME", value}}` instead.
   """
 
-  alias Callboard.{Error, HTTP, Milliseconds}
+  alias Callboard.{Error, HTTP, Milliseconds, Retry}
 
   @poll_timeout 30_000
 
@@ -32,12 +32,12 @@ defmodule Callboard.Run do
 
   @doc "Returns the reply of the action `status`, as a map with string keys."
   @spec status(t(), keyword()) :: Callboard.result()
-  def status(run, opts \\ []), do: Callboard.call(run, :status, opts)
+  def status(run, opts \\ []), do: read(run, :status, opts)
 
   @doc "Returns the value of `Callboard.Workflow.set_status!/2`, or `nil`."
   @spec custom_status(t(), keyword()) :: Callboard.result()
   def custom_status(run, opts \\ []),
-    do: Callboard.call(run, "customStatus", Keyword.replace_lazy(opts, :as, &{:optional, &1}))
+    do: read(run, "customStatus", Keyword.replace_lazy(opts, :as, &{:optional, &1}))
 
   @doc """
   Watches a run like `Callboard.watch/4`. Once the run exists, each page has the row
@@ -69,11 +69,13 @@ defmodule Callboard.Run do
     with {:ok, _none} <- Callboard.call(run, {:cancel, Map.new(argument)}, opts), do: :ok
   end
 
+  defp read(run, action, opts), do: Retry.read_only(Callboard.call(run, action, opts))
+
   defp poll(run, deadline, opts) do
     timeout = deadline |> HTTP.remaining() |> min(@poll_timeout) |> max(1)
 
     with {:error, %Error{kind: :platform, reason: "DEADLINE_EXCEEDED", retry: true}} = late <-
-           Callboard.call(run, :result, [timeout: timeout] ++ opts) do
+           read(run, :result, [timeout: timeout] ++ opts) do
       if timeout < @poll_timeout, do: late, else: poll(run, deadline, opts)
     end
   end
