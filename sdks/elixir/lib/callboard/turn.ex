@@ -89,7 +89,7 @@ defmodule Callboard.Turn do
         current_proxy?: is_map_key(limits, "protocol_minor")
     }
 
-    dump = &Outcome.dump!(Outcome.unwrap!(&1), "result", types.reply, limit)
+    dump = &Outcome.dump!(Outcome.unwrap_result!(&1), "result", types.reply, limit)
 
     with {:ok, input} <- read_argument(types, turn),
          :suspended <-

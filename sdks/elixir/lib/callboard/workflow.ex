@@ -17,7 +17,7 @@ defmodule Callboard.Workflow do
   """
 
   alias Callboard.{Definition, JSON, Milliseconds, Request, ResumableStream, StreamWriter}
-  alias Callboard.Workflow.{Arguments, Attempt, Execution, Outcome, Race}
+  alias Callboard.Workflow.{Arguments, Attempt, Execution, Outcome, Race, Undo}
 
   @shutdown 5_000
   @status_bytes_max 16 * 1024
@@ -69,6 +69,7 @@ defmodule Callboard.Workflow do
       or `:infinity`.
     * `:as` - the `t:Callboard.Struct.type/0` of the result.
     * `:undo` - the compensation. Its optional arguments are the result or `nil`, and the attempt.
+      It is retried if it raises, or returns `:error` or a tuple that starts with `:error`.
     * `:retry` - with `:attempts_max`, `:pause`, `:pause_max` and `:reasons`.
     * `:timeout`, `:limit` - for each attempt; see `limit!/3`.
   """
@@ -251,7 +252,7 @@ defmodule Callboard.Workflow do
   defp undo_call(wf, order, opts) do
     wf = %{wf | prefix: ""}
 
-    case invoke(opts[:undo], [result!(order, opts[:as])]) do
+    case Undo.check_call!(invoke(opts[:undo], [result!(order, opts[:as])]), order["of"]) do
       {actor, request} -> call!(wf, order["name"], actor, request, Keyword.take(opts, [:system]))
       nil -> step!(wf, order["name"], fn -> nil end)
     end
@@ -261,7 +262,7 @@ defmodule Callboard.Workflow do
     step!(%{wf | prefix: ""}, order["name"], fn attempt ->
       key = if order["idempotency_key"] != "", do: order["idempotency_key"]
       attempt = Map.put(attempt, :step_key, key)
-      Outcome.unwrap!(invoke(opts[:undo], [result!(order, opts[:as]), attempt]))
+      Undo.check_step!(invoke(opts[:undo], [result!(order, opts[:as]), attempt]))
       nil
     end)
   end

@@ -27,6 +27,16 @@ defmodule Callboard.Workflow.Outcome do
   def unwrap!({:error, reason}), do: :erlang.error({:error, reason})
   def unwrap!(value), do: value
 
+  @doc "Like `unwrap!/1`, for the function of a workflow. Callers see only a message's first line."
+  @spec unwrap_result!(term()) :: term()
+  def unwrap_result!({:error, reason}) when not is_exception(reason) do
+    raise "run/2 returned {:error, reason} with a reason that is not a Callboard.Error; to fail " <>
+            "the run, return {:error, Callboard.Error.new(reason, message)} or raise that error" <>
+            "\nthe reason is #{inspect(reason)}"
+  end
+
+  def unwrap_result!(value), do: unwrap!(value)
+
   @doc "Runs the body of a step, and returns its report. `label` names the attempt in the log."
   @spec report((-> term()), String.t(), term(), pos_integer()) :: map()
   def report(body, label, type, limit) do

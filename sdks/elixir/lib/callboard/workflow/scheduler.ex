@@ -90,6 +90,9 @@ defmodule Callboard.Workflow.Scheduler do
 
   defp handle({:post, request}, state), do: post(state, request)
 
+  # The exit of a linked process would hide the exception's message from the run's status.
+  defp handle({:raise, raised}, _state), do: Outcome.resume!(raised)
+
   defp handle({:response, request, response}, state) do
     {ordered, channel} = Channel.order(state.channel, request, response)
     %{state | channel: channel, responses: Enum.reduce(ordered, state.responses, &:queue.in/2)}
@@ -182,8 +185,10 @@ defmodule Callboard.Workflow.Scheduler do
     undo = state.undos[order["of"]] || raise "the operation #{order["of"]} has no :undo"
 
     start_linked(state, fn ->
-      undo.(order)
-      {:post, request}
+      case Outcome.capture(fn -> undo.(order) end) do
+        {:ok, _value} -> {:post, request}
+        raised -> {:raise, raised}
+      end
     end)
   end
 
