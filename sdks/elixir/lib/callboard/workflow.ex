@@ -17,7 +17,7 @@ defmodule Callboard.Workflow do
   """
 
   alias Callboard.{Definition, JSON, Milliseconds, Request, ResumableStream, StreamWriter}
-  alias Callboard.Workflow.{Arguments, Attempt, Execution, Outcome, Race, Undo}
+  alias Callboard.Workflow.{Arguments, Attempt, Execution, Outcome, Race, StepResult, Undo}
 
   @shutdown 5_000
   @status_bytes_max 16 * 1024
@@ -85,23 +85,30 @@ defmodule Callboard.Workflow do
     step = Definition.manifest(settings, [:retry, :timeout, :limit])
     step = if own[:args], do: Map.put(step, :arguments, Arguments.digest!(args)), else: step
     undo = own[:undo] && (&undo_step(wf, &1, own))
-    label = "the step #{inspect("#{wf.prefix}#{name}")} of the run #{inspect(wf.id)}"
+    full_name = "#{wf.prefix}#{name}"
+    label = "the step #{inspect(full_name)} of the run #{inspect(wf.id)}"
 
     run = fn attempt ->
       label = "#{label} (attempt #{attempt.number})"
-      StreamWriter.enter_step(wf.callback_url, "#{wf.prefix}#{name}")
+      StreamWriter.enter_step(wf.callback_url, full_name)
 
       Outcome.report(
-        fn -> run_body(body, args ++ [attempt]) end,
+        fn -> run_body(wf, full_name, body, args ++ [attempt], own[:as]) end,
         label,
         own[:as],
         wf.value_bytes_max
       )
     end
 
-    wf
-    |> request!(name, %{step: step}, body: run, undo: undo, shutdown: shutdown!(own[:shutdown]))
-    |> value!(own[:as])
+    response =
+      request!(wf, name, %{step: step},
+        body: run,
+        undo: undo,
+        shutdown: shutdown!(own[:shutdown])
+      )
+
+    StepResult.check_stored(wf, full_name, response["value"], own[:as])
+    value!(response, own[:as])
   end
 
   @doc """
@@ -182,7 +189,8 @@ defmodule Callboard.Workflow do
   def child!(wf, name, workflow, input, opts \\ []) do
     {id, opts} = Keyword.pop(opts, :id)
     child = %{type: Definition.name(workflow), key: id, argument: JSON.dump!(input, "input")}
-    send_call!(wf, name, :child, child, Request.with_reply_type(opts, workflow, :result))
+    opts = Request.with_reply_type(opts, workflow, :result)
+    send_call!(wf, name, :child, child, opts, foreign?: is_binary(workflow))
   end
 
   @doc """
@@ -240,13 +248,13 @@ defmodule Callboard.Workflow do
   @spec shielded(t()) :: t()
   def shielded(wf), do: %{wf | shielded: true}
 
-  defp send_call!(wf, name, kind, call, opts) do
+  defp send_call!(wf, name, kind, call, opts, request_opts \\ []) do
     opts = Keyword.validate!(opts, [:as, :undo, :metadata, :system])
     Outcome.check_size!(call[:argument], "argument", wf.value_bytes_max)
     metadata = Request.metadata(opts[:metadata], "metadata")
     call = Map.merge(call, %{system: opts[:system], metadata: metadata})
     undo = opts[:undo] && (&undo_call(wf, &1, opts))
-    wf |> request!(name, %{kind => call}, undo: undo) |> value!(opts[:as])
+    wf |> request!(name, %{kind => call}, [undo: undo] ++ request_opts) |> value!(opts[:as])
   end
 
   defp undo_call(wf, order, opts) do
@@ -259,6 +267,9 @@ defmodule Callboard.Workflow do
   end
 
   defp undo_step(wf, order, opts) do
+    # Only the undo receives the result of a step that has ended after it was stopped.
+    StepResult.check_stored(wf, order["of"], order["value"], opts[:as])
+
     step!(%{wf | prefix: ""}, order["name"], fn attempt ->
       key = if order["idempotency_key"] != "", do: order["idempotency_key"]
       attempt = Map.put(attempt, :step_key, key)
@@ -267,8 +278,9 @@ defmodule Callboard.Workflow do
     end)
   end
 
-  defp run_body(body, arguments) do
+  defp run_body(wf, name, body, arguments, type) do
     value = Outcome.unwrap!(invoke(body, arguments))
+    StepResult.check_returned(wf, name, value, type)
     StreamWriter.close_all!()
     {:ok, value}
   end

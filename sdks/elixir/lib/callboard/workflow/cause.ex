@@ -16,27 +16,62 @@ defmodule Callboard.Workflow.Cause do
   def dump(cause), do: cause |> data() |> Credentials.redact() |> encode(cause)
 
   @doc """
-  Returns the cause, and the names of its parts that were not stored unchanged. The cause is `nil`
-  for an exception whose module this program lacks.
+  Returns the cause, and the end of a warning if it is not the original one. The cause is `nil` for
+  an exception whose module this program lacks, which is expected of a `foreign?` child.
   """
-  @spec load(String.t() | nil) :: {term(), String.t() | nil}
-  def load(text) do
+  @spec load(String.t() | nil, boolean()) :: {term(), String.t() | nil}
+  def load(text, foreign?) do
+    {lost, stored} = Map.pop(decode(text), :__lost__)
+
+    cond do
+      not is_exception(stored) -> {Map.get(stored, :reason), omitted(lost)}
+      defined?(stored.__struct__) -> restore(stored, lost)
+      foreign? -> {nil, nil}
+      true -> {nil, missing(stored.__struct__)}
+    end
+  end
+
+  defp decode(text) do
     # Only hosts write this text. With :safe, a replay would depend on which modules are loaded.
     with @prefix <> encoded <- text,
          {:ok, @map_header <> _ = binary} <- Base.decode64(encoded) do
-      {lost, stored} = Map.pop(data(:erlang.binary_to_term(binary)), :__lost__)
-      {restore(stored), lost}
+      data(:erlang.binary_to_term(binary))
     else
-      _other -> {nil, nil}
+      _other -> %{}
     end
   rescue
-    _unknown in [ArgumentError, UndefinedFunctionError] -> {nil, nil}
+    ArgumentError -> %{}
   end
 
-  defp restore(%module{} = stored) when is_exception(stored),
-    do: struct(module, Map.from_struct(stored))
+  defp defined?(module),
+    do: Code.ensure_loaded?(module) and function_exported?(module, :__struct__, 0)
 
-  defp restore(stored), do: Map.get(stored, :reason)
+  defp restore(%module{} = stored, lost) do
+    cause = struct(module, Map.from_struct(stored))
+    {cause, renamed(stored, cause) || omitted(lost)}
+  end
+
+  # A field that was only added or only removed is a compatible change.
+  defp renamed(%module{} = stored, cause) do
+    unread = for {name, value} <- Map.drop(stored, Map.keys(cause)), value != nil, do: name
+
+    if unread != [] and Map.drop(cause, Map.keys(stored)) != %{} do
+      "has the fields #{inspect(Enum.sort(unread))}, which #{inspect(module)} no longer has, and " <>
+        "lacks another field; if you have renamed a field, keep the old name too until this run has finished"
+    end
+  end
+
+  defp missing(module) do
+    "has lost its cause, because this program lacks the exception #{inspect(module)}; if you " <>
+      "have renamed it, keep the old module too until this run has finished"
+  end
+
+  defp omitted(nil), do: nil
+
+  defp omitted(lost) do
+    "has lost data in #{lost}, because the journal omits credentials, functions, processes and " <>
+      "large values; inspect the error inside the step"
+  end
 
   defp encode(cause, original) do
     stored = if is_exception(cause), do: cause, else: %{reason: cause}

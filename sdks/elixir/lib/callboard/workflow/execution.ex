@@ -13,9 +13,13 @@ defmodule Callboard.Workflow.Execution do
     end)
   end
 
-  @doc "Returns the response with an operation's outcome. The options are `:body`, `:shutdown` and `:undo`."
+  @doc """
+  Returns the response with an operation's outcome. The options are `:body`, `:shutdown`, `:undo`,
+  and `:foreign?` for a child whose code may belong to another application.
+  """
   @spec request!(Workflow.t(), map(), keyword()) :: map()
   def request!(wf, fields, opts) do
+    {foreign?, opts} = Keyword.pop(opts, :foreign?, false)
     fields = Map.put(fields, :has_undo, opts[:undo] != nil)
 
     case call(wf, {:begin, Map.new([fields: fields] ++ opts)}) do
@@ -23,8 +27,11 @@ defmodule Callboard.Workflow.Execution do
         raise ArgumentError, message
 
       %{"error" => error} = response ->
-        {cause, lost} = Cause.load(response["error_class"])
-        if lost, do: warn_of_loss(wf, fields[:name], lost)
+        {cause, loss} = Cause.load(response["error_class"], foreign?)
+
+        if loss,
+          do: warn(wf, "ERROR_NOT_RESTORED", "the error of #{inspect(fields[:name])} #{loss}")
+
         raise %{Error.from_proxy(error) | cause: cause}
 
       response ->
@@ -39,6 +46,13 @@ defmodule Callboard.Workflow.Execution do
       raise "the proxy cannot release a permit early or set a custom status; upgrade it"
 
     call(wf, {:notify, fields})
+  end
+
+  @doc "Gives the run a warning. It does not wait, so the body of a step can use it too."
+  @spec warn(Workflow.t(), String.t(), String.t()) :: :ok
+  def warn(wf, reason, message) do
+    send(wf.execution, {:warn, reason, message})
+    :ok
   end
 
   @doc "Runs `fun` once for each key, and gives every caller its outcome."
@@ -65,14 +79,6 @@ defmodule Callboard.Workflow.Execution do
         Process.exit(self(), :kill)
         Process.sleep(:infinity)
     end
-  end
-
-  defp warn_of_loss(wf, operation, lost) do
-    message =
-      "the error of #{inspect(operation)} has lost data in #{lost}, because the journal omits " <>
-        "credentials, functions, processes and large values; inspect the error inside the step"
-
-    call(wf, {:warn, "ERROR_NOT_RESTORED", message})
   end
 
   defp name({:begin, %{fields: %{name: name}}}), do: name

@@ -89,6 +89,7 @@ defmodule Callboard.Workflow.Scheduler do
   end
 
   defp handle({:post, request}, state), do: post(state, request)
+  defp handle({:warn, reason, message}, state), do: warn(state, [{reason, message}])
 
   # The exit of a linked process would hide the exception's message from the run's status.
   defp handle({:raise, raised}, _state), do: Outcome.resume!(raised)
@@ -125,9 +126,6 @@ defmodule Callboard.Workflow.Scheduler do
 
   defp call({:notify, fields}, from, state),
     do: state |> post(%{fields: fields}) |> reply(from, :ok)
-
-  defp call({:warn, reason, message}, from, state),
-    do: state |> warn([{reason, message}]) |> reply(from, :ok)
 
   defp call({:async, fun}, {parent, _tag} = from, state) do
     {pid, state} = add_branch(state, fun, parent)

@@ -1,0 +1,69 @@
+defmodule Callboard.Workflow.StepResult do
+  @moduledoc false
+  # Warns if the function does not receive the result that its step has returned.
+
+  alias Callboard.{JSON.Object, Struct, Workflow}
+  alias Callboard.Workflow.Execution
+
+  # The elements of a collection have the same type, so a sample limits the cost of each replay.
+  @elements_max 100
+
+  @doc "Checks the value that the body of `step` has returned."
+  @spec check_returned(Workflow.t(), String.t(), term(), Struct.type() | nil) :: :ok
+  def check_returned(wf, step, value, type) do
+    if type == nil and pairs?(value) do
+      message =
+        "the result of the step #{inspect(step)} has a list of pairs, which the function " <>
+          "receives as a map without an order; return a map, or declare a type such as " <>
+          "`as: {:ordered_map, :string, :any}`"
+
+      Execution.warn(wf, "FIELD_NOT_STORED", message)
+    end
+
+    :ok
+  end
+
+  @doc "Checks the stored JSON tree against the type that the current code declares."
+  @spec check_stored(Workflow.t(), String.t(), term(), Struct.type() | nil) :: :ok
+  def check_stored(wf, step, json, type) do
+    with {module, field} <- type && renamed(type, json) do
+      message =
+        "the stored result of the step #{inspect(step)} has the field #{inspect(field)}, which " <>
+          "#{inspect(module)} no longer reads, and lacks another field; if you have renamed " <>
+          "the field, declare the old name too until this run has finished"
+
+      Execution.warn(wf, "FIELD_NOT_RESTORED", message)
+    end
+
+    :ok
+  end
+
+  defp pairs?([{_key, _value} | _]), do: true
+  defp pairs?([head | tail]), do: pairs?(head) or pairs?(tail)
+  defp pairs?(map) when is_non_struct_map(map), do: pairs?(Map.values(map))
+  defp pairs?(_value), do: false
+
+  defp renamed({:optional, type}, json), do: renamed(type, json)
+
+  defp renamed({kind, type}, json) when kind in [:list, :set] and is_list(json),
+    do: json |> Enum.take(@elements_max) |> Enum.find_value(&renamed(type, &1))
+
+  defp renamed({_map, _keys, values}, json) when is_non_struct_map(json),
+    do: renamed({:list, values}, Map.values(Object.fields(json)))
+
+  defp renamed(type, json) when type != :any and is_non_struct_map(json),
+    do: if(Struct.typed?(type), do: renamed_in_struct(type, Object.fields(json)))
+
+  defp renamed(_type, _json), do: nil
+
+  # A field that was only added or only removed is a compatible change.
+  defp renamed_in_struct(module, json) do
+    types = for {name, type, _default} <- module.__callboard_fields__(), do: {"#{name}", type}
+    {known, unknown} = Map.split(json, Enum.map(types, &elem(&1, 0)))
+
+    case Enum.find(unknown, fn {_name, value} -> value != nil end) do
+      {name, _value} when map_size(known) < length(types) -> {module, name}
+      _none -> Enum.find_value(types, fn {name, type} -> renamed(type, known[name]) end)
+    end
+  end
+end

@@ -1,0 +1,128 @@
+defmodule Callboard.StoredValueTest do
+  use ExUnit.Case, async: true
+  alias Callboard.{Error, Run, Test}
+
+  # The modules that a deploy changes. Each test defines them.
+  @fare __MODULE__.Fare
+  @refused __MODULE__.Refused
+
+  defmodule Flow do
+    use Callboard.Workflow, name: "Flow"
+    import Callboard.Workflow
+    alias Callboard.StoredValueTest.{Fare, Refused}
+
+    @ranking [{"zed", 9}, {"amy", 5}]
+
+    @impl true
+    def run(wf, "pairs"), do: inspect(step!(wf, :rank, fn -> %{top: @ranking} end))
+
+    def run(wf, "typed pairs"),
+      do: inspect(step!(wf, :rank, fn -> @ranking end, as: {:ordered_map, :string, :integer}))
+
+    def run(wf, "refuse"), do: step!(wf, :pay, fn -> refuse() end)
+
+    def run(wf, input) do
+      try do
+        operation(wf, input)
+      rescue
+        Error -> :refused
+      end
+
+      signal!(wf, :deployed)
+      now!(wf, :replay)
+    end
+
+    defp operation(wf, "result") do
+      fares = fn -> %{"tea" => [struct(Fare)]} end
+      step!(wf, :quote, fares, as: {:map, :string, {:list, {:optional, Fare}}})
+    end
+
+    defp operation(wf, "step"), do: run(wf, "refuse")
+    defp operation(wf, "child"), do: child!(wf, :order, Flow, "refuse")
+    defp operation(wf, "foreign child"), do: child!(wf, :order, "Flow", "refuse")
+
+    defp refuse, do: {:error, Error.new("REFUSED", "no", cause: struct(Refused))}
+  end
+
+  setup_all do
+    [kit: start_supervised!({Test, actors: [Flow], always_replay: true})]
+  end
+
+  setup %{kit: kit} do
+    Test.connect(kit)
+  end
+
+  test "a renamed field of a result causes a warning", %{kit: kit} do
+    assert [{"FIELD_NOT_RESTORED", message}] =
+             deploy(kit, "result", @fare, [off: 30], discount: 0)
+
+    assert message =~ ~s(the step "quote" has the field "off")
+  end
+
+  test "a renamed field of an exception causes a warning", %{kit: kit} do
+    assert [{"ERROR_NOT_RESTORED", message}] = deploy(kit, "step", @refused, [due: 40], cents: 0)
+    assert message =~ "[:due], which #{inspect(@refused)} no longer has"
+  end
+
+  test "added, removed and null fields cause no warning", %{kit: kit} do
+    for {input, module} <- [{"result", @fare}, {"step", @refused}],
+        {old, new} <- [{[a: 1], [a: 1, b: 2]}, {[a: 1, b: 2], [a: 1]}, {[a: nil], [b: 2]}],
+        do: assert(deploy(kit, input, module, old, new) == [])
+  end
+
+  test "a missing exception causes a warning, unless its child may be foreign", %{kit: kit} do
+    for input <- ["step", "child"] do
+      assert [{"ERROR_NOT_RESTORED", message}] = deploy(kit, input, @refused, [], nil)
+      assert message =~ "lacks the exception #{inspect(@refused)}"
+    end
+
+    assert deploy(kit, "foreign child", @refused, [], nil) == []
+  end
+
+  test "a list of pairs causes a warning, unless its type keeps the order" do
+    assert Run.run({Flow, "map"}, "pairs") == {:ok, ~s(%{"top" => %{"amy" => 5, "zed" => 9}})}
+    assert [{"FIELD_NOT_STORED", message}] = warnings({Flow, "map"})
+    assert message =~ ~s(the step "rank")
+
+    assert Run.run({Flow, "list"}, "typed pairs") == {:ok, ~s([{"zed", 9}, {"amy", 5}])}
+    assert warnings({Flow, "list"}) == []
+  end
+
+  # Changes the fields of a module while a run waits, and returns the run's warnings.
+  defp deploy(kit, input, module, old, new) do
+    run = {Flow, "run-#{System.unique_integer([:positive])}"}
+    define(module, old)
+    {:ok, _started} = Run.start(run, input)
+    Test.advance(kit, 0)
+    assert {:ok, %{"waiting" => [%{"name" => "deployed"}]}} = Run.status(run)
+    assert warnings(run) == []
+
+    define(module, new)
+    :ok = Run.signal(run, :deployed)
+    {:ok, _result} = Run.result(run)
+    warnings(run)
+  end
+
+  defp define(module, defaults) do
+    :code.purge(module)
+    :code.delete(module)
+    if defaults, do: Module.create(module, definition(module, defaults), file: __ENV__.file)
+  end
+
+  defp definition(@refused, defaults),
+    do: quote(do: defexception(unquote([message: "refused"] ++ defaults)))
+
+  defp definition(@fare, defaults) do
+    fields =
+      for {name, value} <- defaults, do: {name, type: {:optional, :integer}, default: value}
+
+    quote(do: use(Callboard.Struct, unquote(fields)))
+  end
+
+  defp warnings(run),
+    do:
+      for(
+        it <- Callboard.call!(run, :status)["warnings"] || [],
+        do: {it["reason"], it["message"]}
+      )
+end
