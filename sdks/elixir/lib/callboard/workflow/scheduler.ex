@@ -5,8 +5,8 @@ defmodule Callboard.Workflow.Scheduler do
 
   require Logger
   alias Callboard.{Error, Scope}
-  alias Callboard.Workflow.{Attempt, Branches, BranchMonitor, Channel, Outcome, Processes}
-  alias Callboard.Workflow.{UnreadErrors, Wait}
+  alias Callboard.Workflow.{Attempt, Branches, BranchMonitor, Channel, NativeChecks, Outcome}
+  alias Callboard.Workflow.{Processes, UnreadErrors, Wait}
 
   # How often active processes are inspected while a response waits for them, and otherwise.
   @urgent_interval 1
@@ -29,6 +29,8 @@ defmodule Callboard.Workflow.Scheduler do
     undos: %{},
     shared: %{}
   ]
+
+  @type t :: %__MODULE__{}
 
   @doc "Returns the result of `main`, or `:suspended`."
   @spec run(Channel.t(), (-> map())) :: map() | :suspended
@@ -72,7 +74,7 @@ defmodule Callboard.Workflow.Scheduler do
       {from, reply, branches} = Branches.pop_ready(state.branches)
 
       %{state | branches: branches}
-      |> check_winner(from)
+      |> NativeChecks.winner(from)
       |> record_join(from, reply)
       |> reply(from, reply)
     else
@@ -84,7 +86,7 @@ defmodule Callboard.Workflow.Scheduler do
   end
 
   defp handle({:call, {pid, _tag} = from, request}, state) do
-    state = state |> check_foreign() |> check_native(pid)
+    state = state |> NativeChecks.ended_wait() |> NativeChecks.caller(pid)
     call(request, from, update_in(state.processes, &Processes.park(&1, pid)))
   end
 
@@ -103,7 +105,12 @@ defmodule Callboard.Workflow.Scheduler do
     do: update_in(state.responses, &:queue.in({%{}, %{idle: number}}, &1))
 
   defp handle({:DOWN, _monitor, :process, pid, reason}, state) do
-    state = state |> check_foreign() |> check_timeout(pid) |> finish(pid, {:exit, reason, []})
+    state =
+      state
+      |> NativeChecks.ended_wait()
+      |> NativeChecks.timeout(pid)
+      |> finish(pid, {:exit, reason, []})
+
     state = update_in(state.processes, &Processes.remove(&1, pid))
 
     if reason == :normal,
@@ -282,28 +289,11 @@ defmodule Callboard.Workflow.Scheduler do
   defp abandon(state, pid) do
     case pop_in(state.pending[pid]) do
       {%{name: name} = fields, state} when name != "" and not is_map_key(fields, :race_branch) ->
-        state = if state.foreign, do: report_foreign(state, true), else: state
-        post(state, %{fields: %{name: name, abandon: %{}}})
+        state |> NativeChecks.abandoned() |> post(%{fields: %{name: name, abandon: %{}}})
 
       {_no_operation, state} ->
         state
     end
-  end
-
-  # While all processes wait, only a timer can end one that has an operation.
-  defp check_timeout(%{foreign: nil} = state, pid)
-       when is_map_key(state.pending, pid) and state.processes.waits != nil,
-       do: %{state | foreign: %Wait{kind: :join}}
-
-  defp check_timeout(state, _pid), do: state
-
-  # In a replay, the operation of another branch may end before the foreign wait.
-  defp check_winner(state, {pid, tag}) do
-    decided? = match?(%{tag: ^tag, open?: true}, state.races[pid])
-
-    if decided? and state.foreign != nil and state.pending != %{},
-      do: report_foreign(state, true),
-      else: state
   end
 
   defp record_join(state, {_pid, :start}, nil), do: state
@@ -334,40 +324,5 @@ defmodule Callboard.Workflow.Scheduler do
     Enum.reduce(warnings, state, fn {reason, message}, state ->
       update_in(state.channel, &Channel.notice(&1, reason, message, false))
     end)
-  end
-
-  # A wait that only delays its process does not block the run.
-  defp check_foreign(state) do
-    case Processes.ended_wait(state.processes) do
-      nil ->
-        state
-
-      wait ->
-        report_foreign(
-          %{state | foreign: wait},
-          Processes.timeout_of_parked?(state.processes, wait)
-        )
-    end
-  end
-
-  defp report_foreign(state, blocks?) do
-    message =
-      "#{Wait.describe(state.foreign)} woke the function, which a replay cannot repeat; " <>
-        "use sleep!, race! or the operation's timeout, or move the wait into a step"
-
-    update_in(state.channel, &Channel.notice(&1, "FOREIGN_WAIT", message, blocks?))
-  end
-
-  defp check_native(state, pid) do
-    if Processes.native?(state.processes, pid) and
-         "NATIVE_CONCURRENCY" not in state.channel.warnings do
-      message =
-        "a Task or another process began an operation#{Wait.place(Wait.stack(pid))}, and a replay " <>
-          "may start such processes in another order; use Callboard.Workflow.Branch.async/2"
-
-      warn(state, [{"NATIVE_CONCURRENCY", message}])
-    else
-      state
-    end
   end
 end
