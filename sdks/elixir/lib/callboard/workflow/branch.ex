@@ -36,11 +36,17 @@ defmodule Callboard.Workflow.Branch do
   def await_first([branch | _] = branches), do: %{branch | pid: elem(join(branches, :race), 0)}
 
   @doc """
-  Kills a running branch and the branches that it has started, and stops their operations.
-  Awaiting it then raises a `Callboard.Error` with the reason `BRANCH_CANCELLED`.
+  Cancels a running branch and the branches that it has started. Their pending and later
+  operations raise a `Callboard.Error` with the reason `BRANCH_CANCELLED`, and so does `await!/1`.
+
+  Their `after` blocks run before this function returns, up to their first wait, and can use
+  shielded operations. To wait for that clean-up, call `await_first([branch])`. If the branch was
+  created with a shielded handle, its pending shielded operation is stopped too.
+
+  A branch that waits outside an operation or an await, for example in `receive`, is killed.
   """
   @spec cancel(t()) :: :ok
-  def cancel(branch), do: Execution.call(branch.wf, {:cancel, branch.pid})
+  def cancel(branch), do: Execution.call(branch.wf, {:cancel, branch.pid, branch.wf.shielded})
 
   defp collect([], values), do: values
 

@@ -5,7 +5,16 @@ defmodule Callboard.Workflow.Branches do
 
   alias Callboard.Workflow.Outcome
 
-  defstruct running: %{}, children: %{}, parents: %{}, ended: %{}, joins: [], ready: :queue.new()
+  # `:cancelled` has the number of refused operations of each cancelled branch. These branches
+  # continue first, from `:urgent`, so they release their permits before the canceller continues.
+  defstruct running: %{},
+            children: %{},
+            parents: %{},
+            ended: %{},
+            cancelled: %{},
+            joins: [],
+            ready: :queue.new(),
+            urgent: :queue.new()
 
   @type t :: %__MODULE__{}
   @type from :: {pid(), term()}
@@ -16,6 +25,9 @@ defmodule Callboard.Workflow.Branches do
     children = Map.update(branches.children, parent, [pid], &[pid | &1])
     branches = put_in(branches.parents[pid], parent)
 
+    branches =
+      if cancelled?(branches, parent), do: put_in(branches.cancelled[pid], 0), else: branches
+
     ready(
       %{branches | running: Map.put(branches.running, pid, true), children: children},
       {pid, :start},
@@ -25,6 +37,36 @@ defmodule Callboard.Workflow.Branches do
 
   @spec running?(t(), pid()) :: boolean()
   def running?(branches, pid), do: is_map_key(branches.running, pid)
+
+  @spec started?(t(), pid()) :: boolean()
+  def started?(branches, pid), do: not :queue.member({{pid, :start}, nil}, branches.ready)
+
+  @spec cancelled?(t(), pid() | nil) :: boolean()
+  def cancelled?(branches, pid), do: is_map_key(branches.cancelled, pid)
+
+  @doc "Marks a running branch and its descendants as cancelled, and returns the newly marked ones."
+  @spec cancel(t(), pid()) :: {[pid()], t()}
+  def cancel(branches, pid) do
+    pids = if running?(branches, pid), do: [pid | descendants(branches, pid)], else: []
+    pids = Enum.reject(pids, &cancelled?(branches, &1))
+    {pids, %{branches | cancelled: Enum.into(pids, branches.cancelled, &{&1, 0})}}
+  end
+
+  @doc "Counts a refused operation of a cancelled branch, and returns the total."
+  @spec count_refusal(t(), pid()) :: {pos_integer(), t()}
+  def count_refusal(branches, pid),
+    do: get_and_update_in(branches.cancelled[pid], &{&1 + 1, &1 + 1})
+
+  @doc "Ends the join of a process with `reply`, unless the end of a cancelled branch will wake it."
+  @spec interrupt_join(t(), pid(), term()) :: t()
+  def interrupt_join(branches, pid, reply) do
+    with {from, pids} = join <- Enum.find(branches.joins, &match?({{^pid, _tag}, _pids}, &1)),
+         false <- Enum.any?(pids, &cancelled?(branches, &1)) do
+      ready(%{branches | joins: List.delete(branches.joins, join)}, from, reply)
+    else
+      _no_join -> branches
+    end
+  end
 
   @doc "Returns the branches that a process has started, directly or not, oldest first."
   @spec descendants(t(), pid()) :: [pid()]
@@ -47,11 +89,7 @@ defmodule Callboard.Workflow.Branches do
 
       ended ->
         first = Enum.min_by(ended, &branches.ended[&1].position)
-        # The caller need not wait, so it continues before any other process.
-        %{
-          branches
-          | ready: :queue.in_r({from, {first, branches.ended[first].outcome}}, branches.ready)
-        }
+        resume(branches, from, {first, branches.ended[first].outcome})
     end
   end
 
@@ -76,15 +114,26 @@ defmodule Callboard.Workflow.Branches do
   def finish(branches, _pid, _outcome), do: branches
 
   @spec ready?(t()) :: boolean()
-  def ready?(branches), do: not :queue.is_empty(branches.ready)
+  def ready?(branches),
+    do: not (:queue.is_empty(branches.urgent) and :queue.is_empty(branches.ready))
 
   @doc "Returns the next process that can continue, and its reply."
   @spec pop_ready(t()) :: {from(), term(), t()}
   def pop_ready(branches) do
-    {{:value, {from, reply}}, ready} = :queue.out(branches.ready)
-    {from, reply, %{branches | ready: ready}}
+    queue = if :queue.is_empty(branches.urgent), do: :ready, else: :urgent
+    {{:value, {from, reply}}, branches} = Map.get_and_update!(branches, queue, &:queue.out/1)
+    {from, reply, branches}
   end
 
-  defp ready(branches, from, reply),
-    do: %{branches | ready: :queue.in({from, reply}, branches.ready)}
+  @doc "Lets a process continue after those that are already in its queue."
+  @spec ready(t(), from(), term()) :: t()
+  def ready(branches, from, reply),
+    do: Map.update!(branches, queue(branches, from), &:queue.in({from, reply}, &1))
+
+  @doc "Lets a caller that need not wait continue before the others in its queue."
+  @spec resume(t(), from(), term()) :: t()
+  def resume(branches, from, reply),
+    do: Map.update!(branches, queue(branches, from), &:queue.in_r({from, reply}, &1))
+
+  defp queue(branches, {pid, _tag}), do: if(cancelled?(branches, pid), do: :urgent, else: :ready)
 end

@@ -59,7 +59,7 @@ defmodule Callboard.Workflow.Execution do
   @spec once!(Workflow.t(), term(), (-> term())) :: term()
   def once!(wf, key, fun), do: Branch.await!(%Branch{wf: wf, pid: call(wf, {:once, key, fun})})
 
-  @doc "Waits for the scheduler's reply. If the execution has ended, the caller is killed."
+  @doc "Returns the scheduler's reply, or raises its error. If the execution has ended, the caller is killed."
   @spec call(Workflow.t(), tuple()) :: term()
   def call(wf, request) do
     Attempt.check_outside!()
@@ -69,7 +69,7 @@ defmodule Callboard.Workflow.Execution do
     receive do
       {^tag, reply} ->
         Process.demonitor(tag, [:flush])
-        reply
+        if is_struct(reply, Error), do: raise(reply), else: reply
 
       # The function could catch an exit.
       {:DOWN, ^tag, :process, _pid, reason} ->

@@ -25,6 +25,9 @@ defmodule Callboard.Workflow.Processes do
   @spec native?(t(), pid()) :: boolean()
   def native?(processes, pid), do: processes.members[pid] != :scheduled
 
+  @spec active?(t(), pid()) :: boolean()
+  def active?(processes, pid), do: is_map_key(processes.active, pid)
+
   @spec wake(t(), pid()) :: t()
   def wake(processes, pid) when is_map_key(processes.members, pid) and node(pid) == node(),
     do: changed(put_in(processes.active[pid], now()))

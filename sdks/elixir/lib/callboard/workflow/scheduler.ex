@@ -13,9 +13,12 @@ defmodule Callboard.Workflow.Scheduler do
   @background_interval 10
   # The time that a process which is neither linked nor monitored gets for its first request.
   @idle_delay 100
+  # A cancelled branch that ignores more errors than this would never let another process continue.
+  @refusals_max 1_000
 
   # `:pending` has the operation of each process that waits for one. `:foreign` is the foreign wait
   # that has ended since the last outcome. `:races` has each process's latest `Branch.await_first`.
+  # `:interrupted` has the callers whose operations a cancellation has failed before their response.
   defstruct [
     :channel,
     :foreign,
@@ -25,6 +28,7 @@ defmodule Callboard.Workflow.Scheduler do
     errors: %UnreadErrors{},
     responses: :queue.new(),
     pending: %{},
+    interrupted: %{},
     races: %{},
     undos: %{},
     shared: %{}
@@ -113,9 +117,25 @@ defmodule Callboard.Workflow.Scheduler do
 
     state = update_in(state.processes, &Processes.remove(&1, pid))
 
-    if reason == :normal,
+    # The descendants of a cancelled branch may still be cleaning up.
+    if reason == :normal or Branches.cancelled?(state.branches, pid),
       do: state,
-      else: cancel(state, Branches.descendants(state.branches, pid))
+      else: kill(state, Branches.descendants(state.branches, pid))
+  end
+
+  defp call({:begin, %{fields: %{shielded: false}}}, {pid, _tag} = from, state)
+       when is_map_key(state.branches.cancelled, pid) do
+    case Branches.count_refusal(state.branches, pid) do
+      {count, branches} when count <= @refusals_max ->
+        reply(%{state | branches: branches}, from, cancelled())
+
+      _endless ->
+        kill_with_warning(
+          state,
+          pid,
+          "kept ignoring BRANCH_CANCELLED; let that error end the branch"
+        )
+    end
   end
 
   defp call({:begin, %{fields: fields} = request}, {pid, _tag} = from, state) do
@@ -125,10 +145,8 @@ defmodule Callboard.Workflow.Scheduler do
     {undo, request} = Map.pop(request, :undo)
     undos = if undo, do: Map.put_new(state.undos, fields.name, undo), else: state.undos
 
-    post(
-      %{state | undos: undos, pending: Map.put(state.pending, pid, fields)},
-      Map.put(request, :from, from)
-    )
+    pending = Map.put(state.pending, pid, %{from: from, fields: fields})
+    post(%{state | undos: undos, pending: pending}, Map.put(request, :from, from))
   end
 
   defp call({:notify, fields}, from, state),
@@ -154,7 +172,7 @@ defmodule Callboard.Workflow.Scheduler do
     warnings =
       for {loser, _prefix} <- prefixes,
           pid <- [loser | Branches.descendants(state.branches, loser)],
-          warning <- BranchMonitor.outer_handle(monitor, [loser], state.pending[pid]),
+          warning <- BranchMonitor.outer_handle(monitor, [loser], state.pending[pid][:fields]),
           do: warning
 
     %{state | monitor: monitor} |> warn(warnings) |> reply(from, :ok)
@@ -165,20 +183,27 @@ defmodule Callboard.Workflow.Scheduler do
     join(put_in(state.races[pid], %{tag: tag, pids: pids, open?: open?}), from, pids)
   end
 
-  defp call({:ended, outcome}, {pid, _tag}, state), do: finish(state, pid, outcome)
-
-  defp call({:cancel, pid}, from, state) do
-    pids =
-      if Branches.running?(state.branches, pid),
-        do: [pid | Branches.descendants(state.branches, pid)],
-        else: []
-
-    state |> cancel(pids) |> reply(from, :ok)
+  defp call({:ended, outcome}, {pid, _tag}, state) do
+    cond do
+      not Branches.cancelled?(state.branches, pid) -> finish(state, pid, outcome)
+      match?({:ok, _value}, outcome) -> kill(state, [pid])
+      # The kill ends the linked tasks. The outcome may be the error of a failed clean-up.
+      true -> state |> finish(pid, outcome) |> kill([pid])
+    end
   end
 
-  # The body of an attempt that was granted to a killed process must not start.
-  defp deliver(state, %{from: {pid, _tag}, fields: %{name: name}} = request, %{"attempt" => _})
-       when not is_map_key(state.pending, pid),
+  defp call({:cancel, pid, shielded?}, from, state) do
+    {pids, branches} = Branches.cancel(state.branches, pid)
+    errors = UnreadErrors.lost_race(state.errors, pids)
+    state = %{state | branches: Branches.resume(branches, from, :ok), errors: errors}
+    Enum.reduce(pids, state, &interrupt(&2, &1, shielded?))
+  end
+
+  # The body of an attempt must not start if its process was killed or cancelled.
+  defp deliver(state, %{from: {pid, _tag} = from, fields: %{name: name}} = request, %{
+         "attempt" => _
+       })
+       when not is_map_key(state.pending, pid) or is_map_key(state.interrupted, from),
        do: post(state, %{request | fields: %{name: name, report: Attempt.aborted()}})
 
   defp deliver(state, request, %{"attempt" => attempt}) do
@@ -200,7 +225,7 @@ defmodule Callboard.Workflow.Scheduler do
   defp deliver(state, _request, %{"idle_check" => %{"number" => number, "quick" => true}}) do
     # A signal must not go to a process that was just killed, and whose :DOWN is still on its way.
     killed =
-      for {pid, %{signal: _}} <- state.pending,
+      for {pid, %{fields: %{signal: _}}} <- state.pending,
           node(pid) == node(),
           not Process.alive?(pid),
           do: pid
@@ -219,6 +244,9 @@ defmodule Callboard.Workflow.Scheduler do
     foreign = wait && %{description: Wait.describe(wait), uncertain: wait.kind != :sleep}
     post(state, %{fields: %{idle: %{number: number, foreign_wait: foreign}}})
   end
+
+  defp deliver(state, %{from: from}, _response) when is_map_key(state.interrupted, from),
+    do: %{state | interrupted: Map.delete(state.interrupted, from), foreign: nil}
 
   defp deliver(state, %{from: {pid, _tag} = from, fields: fields}, response) do
     lineage = Branches.lineage(state.branches, pid)
@@ -268,14 +296,49 @@ defmodule Callboard.Workflow.Scheduler do
     update_in(state.branches, &Branches.join(&1, from, pids))
   end
 
-  defp cancel(state, pids) do
-    error = Error.new("BRANCH_CANCELLED", "the awaited branch was cancelled", code: :cancelled)
+  # The host fails the operation itself, so a replay does so at the same point.
+  defp interrupt(state, pid, shielded?) do
+    operation = state.pending[pid]
 
+    cond do
+      not (Branches.running?(state.branches, pid) and Branches.started?(state.branches, pid)) ->
+        kill(state, [pid])
+
+      Processes.active?(state.processes, pid) ->
+        place = Wait.describe(Wait.of(pid))
+
+        kill_with_warning(
+          state,
+          pid,
+          "was waiting outside an operation (#{place}); use operations and Branch.await!"
+        )
+
+      operation == nil ->
+        update_in(state.branches, &Branches.interrupt_join(&1, pid, cancelled()))
+
+      # A restart cannot be stopped, and a shielded operation is a clean-up.
+      operation.fields.name == "" or (operation.fields.shielded and not shielded?) ->
+        state
+
+      true ->
+        state = abandon(put_in(state.interrupted[operation.from], true), pid)
+        update_in(state.branches, &Branches.ready(&1, operation.from, cancelled()))
+    end
+  end
+
+  defp kill_with_warning(state, pid, cause) do
+    message = "a cancelled branch was killed without its clean-up, because it #{cause}"
+    state |> warn([{"STEP_NOT_AWAITED", message}]) |> kill([pid])
+  end
+
+  defp kill(state, pids) do
     Enum.reduce(pids, state, fn pid, state ->
       Process.exit(pid, :kill)
-      finish(state, pid, {:error, error, []})
+      finish(state, pid, {:error, cancelled(), []})
     end)
   end
+
+  defp cancelled, do: Error.new("BRANCH_CANCELLED", "the branch was cancelled", code: :cancelled)
 
   defp finish(state, pid, outcome) do
     state =
@@ -288,15 +351,14 @@ defmodule Callboard.Workflow.Scheduler do
 
   defp abandon(state, pid) do
     case pop_in(state.pending[pid]) do
-      {%{name: name} = fields, state} when name != "" and not is_map_key(fields, :race_branch) ->
+      {%{fields: %{name: name} = fields}, state}
+      when name != "" and not is_map_key(fields, :race_branch) ->
         state |> NativeChecks.abandoned() |> post(%{fields: %{name: name, abandon: %{}}})
 
       {_no_operation, state} ->
         state
     end
   end
-
-  defp record_join(state, {_pid, :start}, nil), do: state
 
   defp record_join(state, {pid, tag}, {first, outcome}) do
     case state.races[pid] do
@@ -307,6 +369,8 @@ defmodule Callboard.Workflow.Scheduler do
         update_in(state.errors, &UnreadErrors.read(&1, pid, first, outcome))
     end
   end
+
+  defp record_join(state, _from, _other_reply), do: state
 
   defp check_operation(state, _lineage, fields)
        when is_map_key(fields, :finish) or is_map_key(fields, :restart),

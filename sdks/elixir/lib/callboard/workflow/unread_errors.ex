@@ -38,6 +38,7 @@ defmodule Callboard.Workflow.UnreadErrors do
   @spec collected(t(), [pid()]) :: t()
   def collected(errors, pids), do: update_in(errors.collected, &Enum.into(pids, &1))
 
+  @doc "Adds the losers of a race, or cancelled branches. They may translate the error that stops them."
   @spec lost_race(t(), [pid()]) :: t()
   def lost_race(errors, pids), do: update_in(errors.losers, &Enum.into(pids, &1))
 
