@@ -103,7 +103,7 @@ defmodule Callboard.BranchCancelTest do
   for name <- [:replaying, :plain] do
     describe "on a #{name} node" do
       setup context do
-        Process.register(self(), __MODULE__)
+        TestName.register(__MODULE__)
         Test.connect(context[unquote(name)])
         [kit: context[unquote(name)]]
       end

@@ -162,7 +162,7 @@ defmodule Callboard.ReplayTest do
   end
 
   setup %{kit: kit, line: line} do
-    Process.register(self(), __MODULE__)
+    TestName.register(__MODULE__)
     Test.connect(kit)
     [run: {Flow, "run-#{line}"}]
   end

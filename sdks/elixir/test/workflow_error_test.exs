@@ -41,7 +41,7 @@ defmodule Callboard.WorkflowErrorTest do
   end
 
   setup %{kit: kit} do
-    Process.register(self(), __MODULE__)
+    TestName.register(__MODULE__)
     Test.connect(kit)
   end
 

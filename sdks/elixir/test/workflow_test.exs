@@ -70,7 +70,7 @@ defmodule Callboard.WorkflowTest do
   end
 
   setup do
-    Process.register(self(), __MODULE__)
+    TestName.register(__MODULE__)
     kit = start_supervised!({Test, actors: [Wallet, Flow]})
     Test.connect(kit)
     [kit: kit]
