@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Any
 
 import pytest
-from pydantic import BaseModel, Field, PrivateAttr
+from pydantic import AliasChoices, BaseModel, Field, PrivateAttr
 
 from callboard import ActorError, CallError, Code, RetryPolicy, Workflow, workflow
 from callboard.testing import TestNode
@@ -280,3 +280,49 @@ async def a_run_has_only_the_expected_warning(body: Any, monkeypatch: pytest.Mon
         warnings = (await run.status()).get("warnings", [])
     text = "\n".join(f"{one['reason']}: {one['message']}" for one in warnings)
     assert re.fullmatch(WARNINGS[body], text)
+
+
+@dataclass
+class Charge:
+    charge_id: str
+
+
+@dataclass
+class RenamedCharge:
+    id: str = ""
+
+
+class AliasedCharge(BaseModel):
+    id: str = Field(validation_alias=AliasChoices("id", "charge_id"))
+
+
+@dataclass
+class ExtendedCharge(Charge):
+    note: str = ""
+
+
+@pytest.mark.parametrize("deployed", [Charge, RenamedCharge, AliasedCharge, ExtendedCharge])
+async def a_renamed_field_of_a_stored_result_is_reported(
+    deployed: type, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("CALLBOARD", str(binary()))
+
+    def charging(kind: Any) -> Any:
+        @workflow
+        async def pay(wf: Workflow, _: None) -> None:
+            await wf.step("charge", lambda: [Charge("c1")], returns=list[kind])
+            await wf.signal("go")
+
+        return pay
+
+    pay = charging(Charge)
+    async with TestNode(pay) as node:
+        run = pay.ref(node.client, "r")
+        await run.start()
+        await node.settle()
+        await node.deploy(charging(deployed))
+        await run.signal("go")
+        await run.result()
+        warnings = (await run.status()).get("warnings", [])
+    found = [(one["reason"], "'charge_id'" in one["message"]) for one in warnings]
+    assert found == [("FIELD_NOT_RESTORED", True)] * (deployed is RenamedCharge)

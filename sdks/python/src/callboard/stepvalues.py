@@ -13,6 +13,7 @@ from .codec import JSON, PROTOBUF, ExactCodec, any_payload, fill_payload, media_
 from .errors import PayloadError
 from .protocol.callboard.type.v1.type_pb2 import Payload
 from .sortedsets import with_stable_order
+from .unstablefields import find_renamed
 
 #: Larger arguments are sent as a hash.
 ARGUMENT_BYTES_MAX = 4096
@@ -78,6 +79,20 @@ class StepCodec:
                 raise
             return with_stable_order(value)
 
+    def renamed_field(self, payload: Payload, decoded: object) -> str | None:
+        """Names a field of a stored value that a deploy has probably renamed."""
+        has_types = self._is_declared or payload.content_type == _WRAPPER_TYPE
+        if not has_types or b"{" not in payload.data:
+            return None
+        try:
+            current = self.encode(decoded, details=False)
+        except (TypeError, ValueError):
+            return None
+        formats = {media_type(it.content_type) for it in (payload, current)}
+        if current.data == payload.data or not formats <= {JSON, _WRAPPER_TYPE}:
+            return None
+        return find_renamed(_unwrap(payload), _unwrap(current))
+
     def _with_details(self, value: object, payload: Payload) -> Payload:
         if not self._is_declared or payload.content_type != JSON:
             return payload
@@ -107,6 +122,11 @@ def _json(plain: object) -> Payload:
 
 def _wrap(types: object, plain: object) -> Payload:
     return Payload(content_type=_WRAPPER_TYPE, data=jsontext.text({_TYPES: types, "value": plain}))
+
+
+def _unwrap(payload: Payload) -> object:
+    stored: Any = jsontext.loads(payload.data)
+    return stored["value"] if _has_types(stored) else stored
 
 
 def _is_plain(value: object) -> bool:

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import dataclasses
 import functools
-from collections.abc import Callable, Iterator
+import itertools
+from collections.abc import Callable, Iterable, Iterator
 from datetime import date
 from typing import Any, NamedTuple
 
-from .valuedetails import SCALARS, is_model, parts_of
+from .valuedetails import COMPARED_TYPES, is_model, parts_of
 
 _CLASSES_CACHED_MAX = 1_024
 _PLAIN = (type(None), str, int, float, bool)
@@ -50,13 +51,31 @@ def find_changed(
             kind: Any = type(record)
             if not isinstance(other, kind):
                 continue
-            names = [name for name, part in parts_of(record).items() if isinstance(part, SCALARS)]
+            parts = parts_of(record)
+            names = [name for name, part in parts.items() if isinstance(part, COMPARED_TYPES)]
             for name in (*names, *(_fields_of(kind).hidden if hidden else ())):
                 if _differs(record, other, name):
                     return f"{kind.__name__}.{name}"
     except Exception:  # The reader of the value gets this error.
         pass
     return None
+
+
+def find_renamed(stored: object, current: object) -> str | None:
+    """Names a field of the stored JSON whose value was not read, in an object that also has a new
+    field. `current` is the JSON of the decoded value.
+    """
+    pairs: Iterable[tuple[object, object]] = ()
+    if isinstance(stored, list) and isinstance(current, list):
+        pairs = zip(stored, current, strict=False)
+    elif isinstance(stored, dict) and isinstance(current, dict):
+        added = [value for name, value in current.items() if name not in stored]
+        for name, value in stored.items() if added else ():
+            # An alias puts the value into a new field.
+            if name not in current and value is not None and value not in added:
+                return str(name)
+        pairs = ((value, current[name]) for name, value in stored.items() if name in current)
+    return next(filter(None, itertools.starmap(find_renamed, pairs)), None)
 
 
 @functools.lru_cache(_CLASSES_CACHED_MAX)

@@ -18,8 +18,7 @@ from . import jsontext
 from .errors import PayloadError, UnfitError
 
 Details = dict[str, Any]
-#: The types whose values are compared.
-SCALARS = (type(None), str, int, float, Decimal, date, timedelta)
+COMPARED_TYPES = (type(None), str, int, float, Decimal, date, timedelta)
 
 
 def zone_of(value: object) -> str | None:
@@ -102,7 +101,7 @@ def _has_changed(value: Any, decoded: Any) -> bool:
     """Decoding runs validators and `__post_init__` again, which may convert a value twice."""
     if isinstance(value, (list, tuple, deque)) and type(value) is type(decoded):
         return len(value) != len(decoded)
-    return isinstance(value, SCALARS) and value != decoded
+    return isinstance(value, COMPARED_TYPES) and value != decoded
 
 
 def parts_of(value: Any) -> dict[Any, Any]:

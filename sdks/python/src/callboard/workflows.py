@@ -26,11 +26,11 @@ from .protocol.callboard.type.v1.type_pb2 import Payload
 from .racebranches import RaceBranch
 from .ref import Call, CallOptions, JsonRef
 from .sideeffects import fill_target
-from .stepvalues import StepCodec, fingerprint
+from .stepresults import StepResult
+from .stepvalues import fingerprint
 from .streams import StreamType, stream_name
 from .streamwriter import StreamWriter
 from .times import millis, to_millis
-from .unstablefields import find_changed
 from .workflowdef import Duration, Signal, WorkflowDef
 from .workflowoptions import Limit, Received, StepOptions
 from .workflowstep import ATTEMPT, STEP, Attempt, StepBody
@@ -126,7 +126,7 @@ class Workflow:
         if not callable(body):
             raise TypeError(f"step {name!r} needs a function; write `lambda:` before the call")
         execution = self._execution
-        codec = StepCodec(options.get("returns") or _result_type(body))
+        result = StepResult(name, options.get("returns") or _result_type(body), execution)
         step = pb.StepOperation(
             retry=options.get("retry", RetryPolicy()).to_proto(),
             timeout_ms=millis(options.get("timeout", 0)),
@@ -135,35 +135,17 @@ class Workflow:
         if arguments:
             step.arguments.CopyFrom(fingerprint(name, arguments))
 
-        def encode(value: object) -> Payload:
-            try:
-                payload = execution.check_size(codec.encode(value))
-            except ValueError:
-                payload = execution.check_size(codec.encode(value, details=False))
-                execution.warn(
-                    "FIELD_NOT_STORED",
-                    f"the result of step {name!r} is too large to keep its time zones, subclasses "
-                    "and unset fields; return less",
-                )
-            if path := find_changed(value, lambda: codec.decode(payload), hidden=True):
-                execution.warn(
-                    "FIELD_NOT_STORED",
-                    f"the result of step {name!r} has lost the value of {path}, which is excluded, "
-                    "private or changed by a serializer; return it in an ordinary field",
-                )
-            return payload
-
         def compensate(order: pb.UndoOperation) -> tuple[pb.WorkflowRequest, StepBody]:
             value = order.value
             return _undo_step(
-                order, lambda: undo(codec.decode(value) if value.content_type else None)
+                order, lambda: undo(result.codec.decode(value) if value.content_type else None)
             )
 
         if undo is not None:
             execution.compensations[self._prefix + name] = compensate
-        code = StepBody(body, encode, arguments=copy.deepcopy(arguments))
+        code = StepBody(body, result.encode, arguments=copy.deepcopy(arguments))
         response = await self._request(name, code, step=step, has_undo=undo is not None)
-        return codec.decode(response.value)
+        return result.decode(response.value)
 
     async def sleep(self, name: str, duration: Duration) -> None:
         """Waits for a timedelta or a number of seconds."""
