@@ -15,6 +15,7 @@ mod run;
 mod scheduler;
 mod slot;
 mod step;
+mod values;
 mod wakes;
 
 use std::{
@@ -33,7 +34,8 @@ use serde::Serialize;
 
 use self::{
     attempt::check_outside_step,
-    execution::{Compensation, Execution, decode},
+    execution::{Compensation, Execution},
+    values::{decode_received, payload_of},
 };
 pub use self::{
     attempt::{Attempt, StepContext},
@@ -111,7 +113,8 @@ impl<'a> Workflow<'a> {
 
     /// Waits for a signal. The operation has the signal's name, so use a scope to wait for it again.
     pub async fn signal<T>(&self, signal: Signal<'_, T>) -> Result<T> {
-        decode(signal.codec.decoder, self.wait(signal.name, None).await?)
+        let payload = payload_of(self.wait(signal.name, None).await?);
+        decode_received(self.execution, "signal", signal.codec, &payload)
     }
 
     /// Like [`signal`](Self::signal), but returns `None` after the timeout.
@@ -132,8 +135,11 @@ impl<'a> Workflow<'a> {
     ) -> Result<Option<(T, String)>> {
         let mut response = self.wait(signal.name, timeout).await?;
         let sender = std::mem::take(&mut response.sender);
-        let has_arrived = !matches!(response.response, Some(Response::TimedOut(_)));
-        has_arrived.then(|| Ok((decode(signal.codec.decoder, response)?, sender))).transpose()
+        if matches!(response.response, Some(Response::TimedOut(_))) {
+            return Ok(None);
+        }
+        let value = decode_received(self.execution, "signal", signal.codec, &payload_of(response))?;
+        Ok(Some((value, sender)))
     }
 
     /// Ends a resumable stream. With an error, the stream fails.
@@ -294,7 +300,10 @@ impl<'a, R: 'a> IntoFuture for WorkflowCall<'a, R> {
     type IntoFuture = BoxFuture<'a, Result<R>>;
 
     fn into_future(self) -> Self::IntoFuture {
-        async move { decode(self.reply, self.execution.request(self.request?, self.undo).await?) }
-            .boxed()
+        async move {
+            let response = self.execution.request(self.request?, self.undo).await?;
+            self.reply.decode("value", &payload_of(response))
+        }
+        .boxed()
     }
 }

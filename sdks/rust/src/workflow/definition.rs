@@ -9,7 +9,7 @@ use futures::FutureExt;
 use serde::{Serialize, de::DeserializeOwned};
 use tonic::Extensions;
 
-use super::{Started, Workflow, execution::Execution};
+use super::{Started, Workflow, execution::Execution, values::decode_received};
 use crate::{
     ActionFn, ActionResult, Call, Codec, Payload, Result, Tool,
     actor::bad_argument,
@@ -126,7 +126,8 @@ impl WorkflowType {
     {
         let WorkflowRef { name, input, result } = workflow;
         let function: Arc<Function> = Arc::new(move |wf, payload| {
-            let run = function(wf, input.decoder.decode("input", &payload)?);
+            let value = decode_received(wf.execution, "input", input, &payload)?;
+            let run = function(wf, value);
             Ok(run.map(move |value| Ok(result.encoder.encode("result", &value?)?)).boxed())
         });
         let workflow = Some(WorkflowDefinition {

@@ -8,7 +8,7 @@ use std::{
 use callboard_proto::{
     host::v1::{
         UndoOperation, WorkflowFinish, WorkflowRequest, WorkflowResponse, workflow_finish::Outcome,
-        workflow_request::Request, workflow_response::Response,
+        workflow_request::Request,
     },
     types::v1::CallError,
 };
@@ -31,7 +31,7 @@ use super::{
 };
 use crate::{
     ActionError, ActionResult, Code, Error, Payload, Result,
-    codec::{CODEC_ERROR, Decoder},
+    codec::CODEC_ERROR,
     raw::{BoxFuture, ExecutionEvent, TurnHandle, TurnOutput, panic_message},
 };
 
@@ -210,11 +210,4 @@ pub(super) fn step_error(error: &ActionError) -> CallError {
 pub(super) async fn catch_panic<T>(work: impl Future<Output = ActionResult<T>>) -> ActionResult<T> {
     let result = AssertUnwindSafe(work).catch_unwind().await;
     result.unwrap_or_else(|panic| Err(format!("panicked: {}", panic_message(&*panic)).into()))
-}
-
-pub(super) fn decode<T>(decoder: Decoder<T>, response: WorkflowResponse) -> Result<T> {
-    match response.response {
-        Some(Response::Value(value)) => decoder.decode("value", &value),
-        _ => decoder.decode("value", &Payload::default()),
-    }
 }

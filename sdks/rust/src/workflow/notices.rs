@@ -4,12 +4,14 @@ use std::panic::Location;
 
 use callboard_proto::host::v1::WorkflowNotice;
 
+const FIELD_NOT_RESTORED: &str = "FIELD_NOT_RESTORED";
 const FOREIGN_WAIT: &str = "FOREIGN_WAIT";
 const NATIVE_CONCURRENCY: &str = "NATIVE_CONCURRENCY";
 const STEP_DROPPED: &str = "STEP_DROPPED";
 const STEP_NOT_AWAITED: &str = "STEP_NOT_AWAITED";
 const STEP_NOT_POLLED: &str = "STEP_NOT_POLLED";
 const UNREAD_EXCEPTION: &str = "UNREAD_EXCEPTION";
+const UNSTABLE_DEFAULT: &str = "UNSTABLE_DEFAULT";
 
 pub(super) fn describe_foreign(function: &str) -> String {
     format!(
@@ -100,6 +102,22 @@ pub(super) fn dropped_clean_up(name: &str) -> WorkflowNotice {
          race, or use `undo`"
     );
     warning(STEP_NOT_AWAITED, message)
+}
+
+pub(super) fn renamed_field(step: &str, field: &str) -> WorkflowNotice {
+    let message = format!(
+        "the stored result of the step {step:?} has the field {field:?}, which its type no longer reads, and lacks another \
+         field; if you have renamed the field, read the old name too, with #[serde(alias)]"
+    );
+    warning(FIELD_NOT_RESTORED, message)
+}
+
+pub(super) fn unstable_default(subject: &str, field: &str) -> WorkflowNotice {
+    let message = format!(
+        "the field {field:?} of the {subject} gets a new default in every replay; let the sender set it, or generate it in \
+         a step"
+    );
+    warning(UNSTABLE_DEFAULT, message)
 }
 
 fn warning(reason: &str, message: String) -> WorkflowNotice {

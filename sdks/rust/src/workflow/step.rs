@@ -19,9 +19,10 @@ use serde::{Serialize, de::DeserializeOwned};
 use super::{
     Attempt, FlowLimit, StepContext, Workflow,
     arguments::digest,
-    execution::{Compensation, decode, is_stop},
+    execution::{Compensation, is_stop},
     launcher::{Create, Launcher},
     notices,
+    values::{decode_result, payload_of},
 };
 use crate::{
     ActionResult, Codec, Error, Payload, Result, RetryPolicy,
@@ -175,8 +176,10 @@ impl<'a, T: Send + 'static> Step<'a, T> {
         let name = request.name.clone();
         let execution = self.wf.execution;
         let operation = execution.begin(request, self.undo.take())?;
+        let codec = self.codec;
+        let decode = |response| decode_result(execution, &name, codec, &payload_of(response));
         let launcher = Launcher {
-            name,
+            name: name.clone(),
             operation: operation.id,
             codec: self.codec,
             retry: self.settings.retry.take(),
@@ -189,7 +192,7 @@ impl<'a, T: Send + 'static> Step<'a, T> {
                 execution
                     .operations
                     .set_spawner(operation.id, launcher.into_spawner(Arc::clone(create)));
-                return decode(self.codec.decoder, operation.outcome().await?);
+                return decode(operation.outcome().await?);
             }
         };
         let mut body: Option<BoxFuture<'a, ()>> = None;
@@ -204,7 +207,7 @@ impl<'a, T: Send + 'static> Step<'a, T> {
                 Some(Response::Attempt(order)) => {
                     body = Some(launcher.inline(execution, create, order));
                 }
-                _ => return decode(self.codec.decoder, response),
+                _ => return decode(response),
             }
         }
     }

@@ -6,6 +6,7 @@ mod actors;
 mod calls;
 mod drains;
 mod drops;
+mod fields;
 mod link;
 mod logs;
 mod queries;

@@ -1,0 +1,98 @@
+//! Decodes stored values, and reports the fields that differ from one execution to the next.
+
+use callboard_proto::host::v1::{WorkflowResponse, workflow_response::Response};
+
+use super::{execution::Execution, notices};
+use crate::{Codec, Payload, Result, tree::Tree};
+
+/// Returns the value of an operation, which is empty if it has none.
+pub(super) fn payload_of(response: WorkflowResponse) -> Payload {
+    match response.response {
+        Some(Response::Value(value)) => value,
+        _ => Payload::default(),
+    }
+}
+
+/// Decodes the result of a step, and warns of a field that a deploy has probably renamed.
+pub(super) fn decode_result<T>(
+    execution: &Execution,
+    step: &str,
+    codec: Codec<T>,
+    payload: &Payload,
+) -> Result<T> {
+    let value = codec.decode(payload)?;
+    if payload.data.contains(&b'{')
+        && let Some((stored, current)) = compare(codec, payload, &value)
+        && let Some(field) = find_renamed(&stored, &current)
+    {
+        execution.operations.warn(notices::renamed_field(step, field));
+    }
+    Ok(value)
+}
+
+/// Decodes the input or a signal, and warns of a default that differs each time, such as a random id.
+pub(super) fn decode_received<T>(
+    execution: &Execution,
+    subject: &str,
+    codec: Codec<T>,
+    payload: &Payload,
+) -> Result<T> {
+    let value = codec.decoder.decode(subject, payload)?;
+    if let Some((stored, first)) = compare(codec, payload, &value)
+        && let Ok(again) = codec.decode(payload)
+        && let Some((_, second)) = compare(codec, payload, &again)
+        && let Some(field) = find_generated(&stored, &first, &second)
+    {
+        execution.operations.warn(notices::unstable_default(subject, field));
+    }
+    Ok(value)
+}
+
+/// Returns the stored JSON and that of the decoded value, if they differ.
+fn compare<T>(codec: Codec<T>, payload: &Payload, value: &T) -> Option<(Tree, Tree)> {
+    if !codec.encoder.message.is_empty() {
+        return None;
+    }
+    let current = (codec.encoder.write)("value", value).ok().filter(|it| *it != payload.data)?;
+    let stored = if payload.data.is_empty() { b"null".as_slice() } else { &payload.data };
+    Tree::parse(stored).ok().zip(Tree::parse(&current).ok())
+}
+
+/// Finds a stored field whose value was not read, in an object that also has a new field.
+fn find_renamed<'a>(stored: &'a Tree, current: &Tree) -> Option<&'a str> {
+    let added = current.fields().filter(|(name, _)| stored.field(name).is_none());
+    let added: Vec<&Tree> = added.map(|(_, value)| value).collect();
+    let in_fields = stored.fields().find_map(|(name, value)| match current.field(name) {
+        Some(other) => find_renamed(value, other),
+        // An alias puts the value into a new field.
+        None => (!value.is_null() && !added.is_empty() && !added.contains(&value)).then_some(name),
+    });
+    let mut items = stored.items().iter().zip(current.items());
+    in_fields.or_else(|| items.find_map(|(item, other)| find_renamed(item, other)))
+}
+
+/// Finds a field that is not stored, and that differs between two decodings.
+fn find_generated<'a>(stored: &Tree, first: &'a Tree, second: &Tree) -> Option<&'a str> {
+    let in_fields = first.fields().find_map(|(name, value)| {
+        let other = second.field(name).filter(|it| *it != value)?;
+        match stored.field(name) {
+            Some(part) => find_generated(part, value, other),
+            None => (!is_reordered(value, other)).then_some(name),
+        }
+    });
+    if is_reordered(first, second) {
+        return None;
+    }
+    let mut items = stored.items().iter().zip(first.items()).zip(second.items());
+    in_fields.or_else(|| items.find_map(|((part, item), other)| find_generated(part, item, other)))
+}
+
+/// Returns true for two arrays with the same items. A `HashSet` has another order each time.
+fn is_reordered(first: &Tree, second: &Tree) -> bool {
+    let sorted = |tree: &Tree| {
+        let mut items: Vec<String> = tree.items().iter().map(Tree::canonical).collect();
+        items.sort_unstable();
+        items
+    };
+    !first.items().is_empty() && sorted(first) == sorted(second)
+}

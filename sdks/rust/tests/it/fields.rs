@@ -1,0 +1,102 @@
+//! Fields that a replay reads differently than the first execution get a warning.
+
+use std::collections::HashSet;
+
+use callboard::{
+    ActionResult,
+    workflow::{Signal, Workflow, WorkflowRef, WorkflowType},
+};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde_json::{Value, json};
+
+use crate::{host, log, start};
+
+const FLOW: WorkflowRef<Value, ()> = WorkflowRef::json("Flow");
+const GO: Signal<'_, Value> = Signal::json("go");
+
+#[derive(Serialize, Deserialize)]
+struct Charge {
+    charge_id: String,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Renamed {
+    id: Option<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Aliased {
+    #[serde(alias = "charge_id")]
+    id: String,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Extended {
+    charge_id: String,
+    note: Option<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Order {
+    #[serde(default = "rand::random")]
+    id: u32,
+    #[serde(default = "default_sizes")]
+    sizes: HashSet<u32>,
+}
+
+fn default_sizes() -> HashSet<u32> {
+    (0..50).collect()
+}
+
+/// Returns a workflow whose step has results of the type `T`.
+fn charging<T: Serialize + DeserializeOwned + Send + 'static>() -> WorkflowType {
+    async fn flow<T: Serialize + DeserializeOwned + Send + 'static>(
+        wf: Workflow<'_>,
+        _: Value,
+    ) -> ActionResult {
+        let charges = || serde_json::from_value::<Vec<T>>(json!([{"charge_id": "c1"}]));
+        wf.step("charge", move |_| async move { Ok(charges()?) }).await?;
+        Ok(wf.signal(GO).await.map(drop)?)
+    }
+    WorkflowType::new(FLOW, flow::<T>)
+}
+
+/// Starts a run on `first`, signals it on `second`, and returns its warnings.
+async fn warnings(first: WorkflowType, second: WorkflowType, values: [Value; 2]) -> String {
+    let mut node = start(host(log()).workflow(first)).await;
+    node.client().workflow(FLOW, "r").start(&values[0]).await.unwrap();
+    node.settle().await.unwrap();
+    node.deploy(host(log()).workflow(second)).await.unwrap();
+    let run = node.client().workflow(FLOW, "r");
+    run.signal(GO, &values[1]).await.unwrap();
+    run.result().await.unwrap();
+    let warnings = run.details().await.unwrap().warnings;
+    let lines: Vec<_> = warnings.iter().map(|it| [&*it.reason, &it.message].join(": ")).collect();
+    lines.join("\n")
+}
+
+#[tokio::test]
+async fn a_renamed_field_of_a_stored_result_is_reported() {
+    let after = |workflow| warnings(charging::<Charge>(), workflow, [json!(0), json!(0)]);
+    let renamed = after(charging::<Renamed>()).await;
+    assert!(
+        renamed.starts_with("FIELD_NOT_RESTORED") && renamed.contains("charge_id"),
+        "{renamed}"
+    );
+    assert_eq!(after(charging::<Aliased>()).await, "");
+    assert_eq!(after(charging::<Extended>()).await, "");
+}
+
+#[tokio::test]
+async fn a_generated_default_of_an_input_or_a_signal_is_reported() {
+    async fn flow(wf: Workflow<'_>, _: Order) -> ActionResult {
+        Ok(wf.signal(Signal::<Vec<Order>>::json("go")).await.map(drop)?)
+    }
+    let workflow = || WorkflowType::new(WorkflowRef::json("Flow"), flow);
+    let of = |input, signal| warnings(workflow(), workflow(), [input, json!([signal])]);
+    assert_eq!(of(json!({"id": 1}), json!({"id": 2, "sizes": [3, 1, 2]})).await, "");
+    let input = of(json!({}), json!({"id": 2})).await;
+    assert!(input.starts_with(r#"UNSTABLE_DEFAULT: the field "id" of the input"#), "{input}");
+    let signal = of(json!({"id": 1}), json!({})).await;
+    assert!(signal.starts_with(r#"UNSTABLE_DEFAULT: the field "id" of the signal"#), "{signal}");
+}
