@@ -140,6 +140,10 @@ def test_a_canarys_source_waits_for_the_majority(app):
         assert client.query_once("Seller:total")["rows"] == [{"sum": total}]
     client.run("rollout", "set", "Seller", "v2=0")
     assert client.query_once("Seller:total")["incomplete"] == "needs rebuild"
+    # The command must wait for the declarations, however late the node's catalog sees the rollout.
+    for weight, mark in [(100, None), (0, "needs rebuild")] * 30:
+        client.run("rollout", "set", "Seller", f"v2={weight}")
+        assert client.query_once("Seller:total").get("incomplete") == mark
 
 
 def test_types_check_shows_what_a_deploy_would_do_and_changes_nothing(app):
