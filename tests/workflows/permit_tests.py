@@ -13,6 +13,7 @@ from programs import (
     race,
     restart,
     scope,
+    shielded,
     signal,
     step,
     version,
@@ -172,3 +173,15 @@ def test_a_run_that_waits_for_its_own_permit_is_blocked_until_it_releases_it(app
     assert "holds all permits" in run.reaches("blocked")["blocked"]["message"]
     app.deploy("v2")
     run.reaches("completed")
+
+
+def test_a_step_waits_for_the_permit_that_the_loser_of_a_race_releases(app, key):
+    holder = [limit("slot", key, concurrency=1), catch(signal("never"))]
+    clean_up = [shielded(step("unlock", until=key)), RELEASE]
+    work = race("r", holder=holder + clean_up, other=[signal("go")])
+    run = app.start(work, step("a", limit={"key": key, "concurrency": 1}))
+    run.waits("r/holder/never").signal("go")
+    run.waits("a", "queued")
+    app.release(key)
+    run.result()
+    assert run.names() == ["r/holder/unlock", "a"]

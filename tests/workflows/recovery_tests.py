@@ -374,3 +374,19 @@ def test_a_run_warns_of_a_loser_whose_undo_cannot_run(app, key):
     run.waits("r/work/a").signal("stop")
     [warning] = run.reaches("completed")["warnings"]
     assert "r/work/a" in warning["message"]
+
+
+def test_a_retry_and_a_fork_name_a_loser_only_if_its_race_is_decided_again(app, key):
+    def contest(name, *winner):
+        return race(name, a=[signal(name), *winner], b=[step("slow", until=key)])
+
+    run = app.start(contest("won"), step("next"), contest("lost", FAILS_IN_V1))
+    for name in ("won", "lost"):
+        run.logs(f"{name}/b/slow").signal(name)
+    run.reaches("failed")
+    fork = app.run()
+    forked = fork.call("fork", {"from": run.id, "before": "next"})
+    assert sorted(forked["repeats"]) == ["lost/a/ship", "lost/b/slow", "next"]
+    fork.call("terminate")
+    assert run.call("retry")["repeats"] == ["lost/a/ship", "lost/b/slow"]
+    run.call("terminate")

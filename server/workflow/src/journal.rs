@@ -77,6 +77,11 @@ impl Kind {
     pub(crate) fn is_wait(self) -> bool {
         matches!(self, Self::Sleep | Self::Signal)
     }
+
+    /// Returns true if the operation runs code outside the run.
+    pub(crate) fn has_effect(self) -> bool {
+        matches!(self, Self::Step | Self::Call | Self::Tell | Self::Child)
+    }
 }
 
 impl fmt::Display for Kind {
@@ -184,6 +189,16 @@ impl Entry {
     pub(crate) fn with_error(self, error: Failure) -> Self {
         Self { error: Some(Box::new(error)), ..self }
     }
+}
+
+/// Returns true if the operation is in a branch of the race other than `winner`.
+pub(crate) fn is_loser(name: &str, race: &str, winner: &str) -> bool {
+    branch_of(name, race).is_some_and(|it| it != winner)
+}
+
+/// Returns the branch of the race that has the operation.
+pub(crate) fn branch_of<'a>(name: &'a str, race: &str) -> Option<&'a str> {
+    name.strip_prefix(race)?.strip_prefix('/')?.split('/').next()
 }
 
 /// Names an operation in a message, such as `call "credit" (Wallet/7 add)`.

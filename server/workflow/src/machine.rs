@@ -4,6 +4,7 @@
 //! a message. The caller stores an inbox row for the first case and a timer for the second, in the same commit as the state.
 
 mod attempts;
+mod catch_up;
 mod checkpoints;
 mod commands;
 mod compensation;

@@ -287,7 +287,9 @@ pub(super) fn note_repeats(
         return confirmation;
     };
     global.reporter().note(&format!("{done} {run}; it repeats {repeats}"));
-    confirmation.with("repeats", repeats.repeats).with("moreRepeats", repeats.more_repeats)
+    let confirmation =
+        confirmation.with("repeats", repeats.repeats).with("moreRepeats", repeats.more_repeats);
+    if repeats.incomplete { confirmation.with("incomplete", true) } else { confirmation }
 }
 
 fn confirm(global: &Global, done: &'static str, run: &ActorRef) -> Result<(), Failure> {

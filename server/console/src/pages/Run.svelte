@@ -47,8 +47,9 @@
     operation.run(async (options) => {
       const reply = await api.gateway.invoke({ actor: { ...actor, key }, action, argument: value ? { case: "jsonText", value } : undefined }, options);
       if (action !== "retry" && action !== "fork") return done;
-      const { repeats = [], moreRepeats } = JSON.parse(replyText(reply)) ?? {};
-      const text = `${done} It repeats ${repeats.join(", ") || "no operation"}${moreRepeats ? ` and ${moreRepeats} more` : ""}.`;
+      const { repeats, moreRepeats, incomplete } = JSON.parse(replyText(reply)) ?? {};
+      const names = repeats && !incomplete ? repeats.join(", ") || "no operation" : "operations that release 0.2.0 did not record";
+      const text = `${done} It repeats ${names}${moreRepeats ? ` and ${moreRepeats} more` : ""}.`;
       if (action === "fork") {
         forkText = text;
         location.hash = link("run", { ...actor, key });

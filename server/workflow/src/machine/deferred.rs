@@ -70,6 +70,14 @@ impl Deferred {
         self.remove(|it| (has_room || !permits::is_limit(it)) && !tentative.covers(&it.name))
     }
 
+    /// Takes the oldest sleep or wait for a signal.
+    pub(super) fn take_wait(&mut self, tentative: &Tentative) -> Option<Asked> {
+        self.remove(|it| {
+            matches!(it.request, Some(Request::Sleep(_) | Request::Signal(_)))
+                && !tentative.covers(&it.name)
+        })
+    }
+
     /// Takes the oldest limit that has only waited for the run to return a permit.
     pub(super) fn take_limit(&mut self, history: &History, tentative: &Tentative) -> Option<Asked> {
         self.remove(|it| {

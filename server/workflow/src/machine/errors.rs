@@ -2,7 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::journal::{Entry, Kind, UNDO_PREFIX};
+use crate::{
+    journal::{Entry, Kind, UNDO_PREFIX, branch_of, is_loser},
+    value::is_default,
+};
 
 /// The maximum number of names in [`Repeats`].
 const NAMES_MAX: usize = 20;
@@ -15,6 +18,9 @@ pub struct Repeats {
     pub repeats: Vec<String>,
     /// The number of further ones.
     pub more_repeats: u32,
+    /// True if other operations may run again too, because format 1 does not record them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub incomplete: bool,
 }
 
 impl Repeats {
@@ -35,6 +41,9 @@ impl std::fmt::Display for Repeats {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let names = Vec::from_iter(self.repeats.iter().map(|name| format!("{name:?}")));
         match self.more_repeats {
+            _ if self.incomplete => f.write_str(
+                "the operations that have failed or were stopped, which release 0.2.0 did not record",
+            ),
             _ if names.is_empty() => f.write_str("no operation"),
             0 => f.write_str(&names.join(", ")),
             more => write!(f, "{} and {more} more", names.join(", ")),
@@ -50,7 +59,7 @@ pub(crate) struct Repair {
     pub(super) failing_at: u64,
     /// The operations whose errors have led to the failure.
     pub(super) failed: Repeats,
-    /// The operations that the failure has stopped.
+    /// The operations that those errors or the failure have stopped.
     pub(super) stopped: Repeats,
     /// An operation that began after one of those errors. It may be a compensation that the function runs itself.
     pub(super) handler: Option<String>,
@@ -69,11 +78,15 @@ pub(super) struct Errors {
     seen: Vec<Seen>,
     /// The latest error after which the function has performed an operation with an effect, and that operation.
     continued: (u64, String),
+    /// The entries and the names of the aborted operations that may have had an effect.
+    aborted: Vec<(u64, String)>,
+    /// The decided races, each with its winner.
+    races: Vec<(String, String)>,
 }
 
 /// Returns true for the end of an operation that may have had an effect outside the run.
 pub(super) fn has_effect(entry: &Entry) -> bool {
-    matches!(entry.kind, Some(Kind::Step | Kind::Call | Kind::Tell | Kind::Child))
+    entry.kind.is_some_and(Kind::has_effect)
         && !entry.refused
         && !entry.name.starts_with(UNDO_PREFIX)
 }
@@ -98,6 +111,10 @@ impl Errors {
                 at: entry.at,
                 after_error,
             });
+        } else if entry.error.is_some() && has_effect(entry) {
+            self.aborted.push((number, entry.name.clone()));
+        } else if entry.kind == Some(Kind::Race) {
+            self.races.push((entry.name.clone(), entry.target.clone()));
         }
     }
 
@@ -114,6 +131,18 @@ impl Errors {
         let handler = (self.continued.0 >= from).then(|| self.continued.1.clone());
         let mut repair = Repair { failing_at, handler, ..Repair::default() };
         self.seen.iter().filter(|it| it.entry >= from).for_each(|it| repair.failed.add(&it.name));
+        let aborted =
+            self.aborted.iter().filter(|it| it.0 >= from && !self.stays_loser(&it.1, from));
+        aborted.for_each(|(_, name)| repair.stopped.add(name));
         (from, repair)
+    }
+
+    /// Returns true if the operation has lost a race that no error from the entry `from` on has decided.
+    fn stays_loser(&self, name: &str, from: u64) -> bool {
+        let discarded = &self.seen[self.seen.partition_point(|it| it.entry < from)..];
+        let mut lost = self.races.iter().filter(|(race, winner)| is_loser(name, race, winner));
+        lost.any(|(race, winner)| {
+            discarded.iter().all(|it| branch_of(&it.name, race) != Some(winner))
+        })
     }
 }

@@ -8,6 +8,7 @@ use callboard_proto::host::v1::{
 use callboard_types::Tick;
 
 use super::{
+    catch_up::CatchUp,
     commands,
     compensation::{self, Compensation},
     custom_status::CustomStatus,
@@ -58,6 +59,7 @@ pub(super) struct Execution {
     /// The number of operations that have ended during this execution.
     new_outcomes: u32,
     pacing: Pacing,
+    catch_up: CatchUp,
     deferred: Deferred,
     tentative: Tentative,
     compensation: Compensation,
@@ -106,6 +108,7 @@ impl Execution {
         self.may_start(cx, state)
             && self.history.accepts_any_name()
             && self.tentative.is_empty()
+            && !self.catch_up.holds_effects()
             && self.starter.unclaimed.is_empty()
             && self.history.signals.is_empty()
             && !cx.always_replays
@@ -213,6 +216,10 @@ impl Execution {
         if let Err(blocked) = request::validate(request, self.compensation.undoing()) {
             return self.block(blocked);
         }
+        let expects_updates = self.host.number > 0 && !self.is_dry_run;
+        if expects_updates && let Err(blocked) = matching::check_sdk(&self.history, request) {
+            return self.block(blocked);
+        }
         if self.tentative.covers(&request.name) {
             return self.deferred.push(asked);
         }
@@ -220,7 +227,9 @@ impl Execution {
             self.confirm(cx, state);
         }
         let known = (&self.history, &self.starter.unclaimed);
-        match route(state, known, request, kind, self.may_start(cx, state)) {
+        self.catch_up.observe(cx.now.tick, state, &self.history, 1);
+        let is_held = kind.has_effect() && self.catch_up.holds_effects();
+        match route(state, known, request, kind, self.may_start(cx, state) && !is_held) {
             Route::Replay { was_refused } => {
                 if was_refused {
                     self.compensation.count_refusal();
@@ -283,11 +292,15 @@ impl Execution {
         asked: Asked,
         stop: Option<Stop>,
     ) {
-        own_permits::release_moved(cx, state, &self.history, &asked.request);
-        let mut pending = match request::admit(cx, state, &asked.request, stop) {
-            Ok(pending) => pending,
-            Err(blocked) => return self.block(blocked),
-        };
+        let prepared = own_permits::prepare_step(cx, state, &self.history, &asked.request);
+        let mut pending =
+            match prepared.and_then(|()| request::admit(cx, state, &asked.request, stop)) {
+                Ok(pending) => pending,
+                Err(blocked) => return self.block(blocked),
+            };
+        if pending.kind.has_effect() && !self.catch_up.holds_effects() {
+            self.catch_up = CatchUp::Done;
+        }
         pending.after_error = self.history.errors.latest();
         // Before a forced retry, the function may have removed the step's partial work.
         pending.checkpoint = self.history.checkpoints.of(&pending).filter(|_| !state.forced);
@@ -379,6 +392,7 @@ impl Execution {
         self.kept_request.keep_if_due(state, &mut self.history, &mut self.compensation);
         let receiver = waits::next_receiver(&mut state.waiting, &self.history.signals);
         let receiver = receiver.filter(|_| !self.has_returned);
+        self.catch_up.observe(cx.now.tick, state, &self.history, self.deferred.len());
         let is_held = !self.has_returned
             && self.pacing.may_signal_precede(&self.history, receiver.map(|it| it.arrival))
             || self.pacing.may_race_precede(&self.history)
@@ -439,6 +453,8 @@ impl Execution {
             self.tentative.add_winner(request.name, winner, self.history.position(), cx.now.tick);
         } else if has_continued && self.confirm(cx, state) {
             self.has_progressed = true;
+        } else if self.catch_up.holds_effects() {
+            return self.catch_up(cx, state);
         } else if let Some(last) = &self.last_request
             && last.end_overdue_loser(cx, state, &self.history)
         {
@@ -461,6 +477,23 @@ impl Execution {
         } else {
             let is_done = self.compensation.advance(cx, state, &self.history, &mut self.host);
             self.end = is_done.then_some(End::Failed);
+            return false;
+        }
+        true
+    }
+
+    /// Begins the waits that may receive a missed event, and then all other operations. Returns false if none is due.
+    fn catch_up(&mut self, cx: &mut Context<'_>, state: &mut RunState) -> bool {
+        if has_capacity(state)
+            && let Some(wait) = self.deferred.take_wait(&self.tentative)
+        {
+            self.on_operation(cx, state, wait);
+        } else if self.has_returned
+            || self.catch_up.is_over(cx, state, &self.history, &mut self.host)
+        {
+            self.catch_up = CatchUp::Done;
+            self.deferred.take_all().for_each(|asked| self.on_operation(cx, state, asked));
+        } else {
             return false;
         }
         true

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     context::Context,
-    journal::{Entry, Event, UNDO_PREFIX},
+    journal::{Entry, Event, Kind, UNDO_PREFIX, is_loser},
     pending::Pending,
     value::encode,
 };
@@ -99,14 +99,26 @@ pub fn fork(
     let ended = journal.iter().filter(|it| it.event == Event::Ended);
     state.operations = u32::try_from(ended.count()).unwrap_or(u32::MAX);
     state.has_undo = journal.iter().any(|it| it.undo);
+    let repeats = repeats(&journal, &rest);
     cx.changes.entries = journal;
     cx.record(Entry { name: source.to_owned(), ..Entry::new(Event::Forked) });
+    Ok((Run::load(state), repeats))
+}
+
+/// Lists the operations that follow the copied entries, except the losers of the races among those entries.
+fn repeats(copied: &[Entry], rest: &[Entry]) -> Repeats {
+    let races = Vec::from_iter(copied.iter().filter(|it| it.kind == Some(Kind::Race)));
+    let stays_loser = |entry: &Entry| {
+        entry.abandoned && races.iter().any(|it| is_loser(&entry.name, &it.name, &it.target))
+    };
     let mut repeats = Repeats::default();
     let mut named = BTreeSet::new();
-    for entry in rest.iter().filter(|it| has_effect(it) && named.insert(&it.name)) {
-        repeats.add(&entry.name);
+    for entry in rest.iter().filter(|it| has_effect(it) && !stays_loser(it)) {
+        if named.insert(&entry.name) {
+            repeats.add(&entry.name);
+        }
     }
-    Ok((Run::load(state), repeats))
+    repeats
 }
 
 fn is_compensating(entries: &[Entry]) -> bool {

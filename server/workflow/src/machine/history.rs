@@ -247,6 +247,12 @@ impl History {
         outcome.is_some_and(|it| it.kind == Some(Kind::Limit) && it.error.is_none())
     }
 
+    /// Returns true if the operation has failed with an error that has a class, and the function has not received it yet.
+    pub(super) fn has_error_class(&self, name: &str) -> bool {
+        let outcome = self.get(name).and_then(|it| it.outcome.as_deref());
+        outcome.and_then(|it| it.error.as_ref()).is_some_and(|it| !it.class.is_empty())
+    }
+
     /// Records that a request waits for a known operation.
     pub(super) fn wait(&mut self, name: &str, index: u32) {
         let Some(known) = self.known.get_mut(name) else { return };

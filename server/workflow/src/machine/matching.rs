@@ -68,6 +68,20 @@ pub(super) fn check_patches(cx: &mut Context<'_>, state: &mut RunState, history:
     }
 }
 
+/// Keeps an SDK of release 0.2.0, which sends no updates, from replaying an error that has a class.
+pub(super) fn check_sdk(history: &History, request: &WorkflowRequest) -> Result<(), Box<Blocked>> {
+    let name = &request.name;
+    let is_old = matches!(&request.request, Some(Request::Step(step)) if !step.sends_updates);
+    if !is_old || !history.has_error_class(name) {
+        return Ok(());
+    }
+    let text = format!(
+        "the step {name:?} has failed with an error whose class an SDK of release 0.2.0 cannot restore, so the function \
+         could take another path; deploy a host with a newer SDK"
+    );
+    Err(Box::new(Blocked { recorded: name.clone(), ..*Blocked::new("CODE_CHANGED", text) }))
+}
+
 fn other_arguments(kind: Kind, name: &str) -> String {
     format!(
         "a replay has passed other arguments to the {kind} {name:?} than the first execution. Compute times, random values \

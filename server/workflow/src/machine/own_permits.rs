@@ -25,19 +25,33 @@ fn unused_limit(state: &RunState, history: &History, limiter: &Address) -> Optio
     unused.find(|(_, ticket)| matches(ticket)).map(|(name, _)| name.clone())
 }
 
-/// Returns the permits of the limits that a deploy has moved to this new step.
-pub(super) fn release_moved(
+/// Returns the permits of the limits that a deploy has moved to this new step. Fails if the run holds another one.
+pub(super) fn prepare_step(
     cx: &mut Context<'_>,
     state: &mut RunState,
     history: &History,
     request: &WorkflowRequest,
-) {
-    if let Some(Request::Step(StepOperation { limit: Some(limit), .. })) = &request.request {
-        let limiter = limiter_of(cx, limit);
-        while let Some(name) = unused_limit(state, history, &limiter) {
-            release_permit(cx, state, history, &name);
-        }
+) -> Result<(), Box<Blocked>> {
+    let Some(Request::Step(StepOperation { limit: Some(limit), .. })) = &request.request else {
+        return Ok(());
+    };
+    let limiter = limiter_of(cx, limit);
+    while let Some(name) = unused_limit(state, history, &limiter) {
+        release_permit(cx, state, history, &name);
     }
+    // The loser of a race may release its permit only after the function has continued.
+    let has_lost = |ticket: &String| {
+        state.permit_tickets.iter().any(|(name, it)| it == ticket && history.is_loser(name))
+    };
+    let is_held = state.permits.iter().any(|it| it.actor == limiter && !has_lost(&it.ticket));
+    if limit.concurrency == 0 || !is_held {
+        return Ok(());
+    }
+    let text = format!(
+        "the step {:?} could wait forever, because the run holds a permit of its limit {:?}; use another key",
+        request.name, limit.key
+    );
+    Err(Blocked::new("INVALID_OPERATION", text))
 }
 
 /// Checks an idle function. Passes on the permit of a limit that a deploy has renamed, or has moved to a step that is

@@ -6,7 +6,7 @@ use callboard_proto::{
 };
 use callboard_types::{host_settings::RetryPolicy, limits, workflows::SIGNAL_PREFIX};
 
-use super::{sending::limiter_of, waits::check_overlap};
+use super::waits::check_overlap;
 use crate::{
     context::Context,
     journal::{Entry, Event, Kind, UNDO_PREFIX, label},
@@ -122,16 +122,6 @@ pub(super) fn admit(
     let (kind, target) = identify(request).unwrap_or_default();
     if is_journal_full(state) && !request.name.starts_with(UNDO_PREFIX) {
         return Err(journal_full());
-    }
-    if let Some(Request::Step(step)) = &request.request
-        && let Some(limit) = step.limit.as_ref().filter(|it| it.concurrency > 0)
-        && state.permits.iter().any(|it| it.actor == limiter_of(cx, limit))
-    {
-        let text = format!(
-            "the step {:?} could wait forever, because the run holds a permit of its limit {:?}; use another key",
-            request.name, limit.key
-        );
-        return Err(Blocked::new("INVALID_OPERATION", text));
     }
     if let Some(Request::Signal(wait)) = &request.request {
         check_overlap(cx, state, &request.name, wait)?;

@@ -142,6 +142,7 @@ fn reopen(
         (None, false) => {
             let operation = state.error.as_ref().and_then(|it| it.metadata.get("operation"));
             operation.into_iter().for_each(|name| repeats.add(name));
+            repeats.incomplete = !state.cancelled;
         }
     }
     if !options.force {

@@ -10,7 +10,7 @@ use callboard_types::Tick;
 use super::{history::History, lifecycle::warn, sending::release_permit};
 use crate::{
     context::Context,
-    journal::{Entry, Event, Kind},
+    journal::{Entry, Event, Kind, branch_of, is_loser},
     pending::{Pending, Stop},
     state::RunState,
 };
@@ -127,12 +127,4 @@ impl Tentative {
         state.waiting.stop(cx, Stop::Abandoned, |it| abandoned.contains(&it.name));
         races.into_iter().map(|(race, ..)| race).collect()
     }
-}
-
-fn is_loser(name: &str, race: &str, winner: &str) -> bool {
-    branch_of(name, race).is_some_and(|it| it != winner)
-}
-
-fn branch_of<'a>(name: &'a str, race: &str) -> Option<&'a str> {
-    name.strip_prefix(race)?.strip_prefix('/')?.split('/').next()
 }

@@ -91,6 +91,7 @@ fn a_run_of_format_1_that_continued_after_its_error_is_retried_only_by_force() {
             "bytes": 400, "token": "t", "inputHash": "", "failedFrom": 2});
         let mut run = callboard_workflow::Run::load(serde_json::from_value(state).unwrap());
         let options = serde_json::from_value(serde_json::json!({"force": force})).unwrap();
-        assert_eq!(run.retry(&mut crate::fixture::context(0), &options, "").is_ok(), is_retried);
+        let repeats = run.retry(&mut crate::fixture::context(0), &options, "");
+        assert_eq!(repeats.is_ok_and(|it| it.incomplete), is_retried);
     }
 }

@@ -2,10 +2,10 @@
 
 use callboard_proto::{
     host::v1::{
-        CallOperation, SignalOperation, WorkflowFinish, workflow_finish, workflow_request::Request,
-        workflow_response::Response,
+        CallOperation, SignalOperation, StepOperation, StepReport, WorkflowFinish, step_report,
+        workflow_finish, workflow_request::Request, workflow_response::Response,
     },
-    types::v1::ActorId,
+    types::v1::{ActorId, CallError},
 };
 
 use crate::fixture::{Fixture, report, signal, step, value};
@@ -286,5 +286,22 @@ fn a_function_that_returns_before_a_step_or_a_child_gets_a_warning() {
         flow.request("a", request);
         flow.apply(|run, cx| run.on_result(cx, Ok(Default::default()), String::new()));
         assert_eq!(flow.run.state().warnings.len(), warnings);
+    }
+}
+
+#[test]
+fn an_old_sdk_does_not_replay_an_error_that_has_a_class() {
+    let step = |sends_updates| Request::Step(StepOperation { sends_updates, ..Default::default() });
+    for (class, is_new, is_blocked) in [("A", false, true), ("A", true, false), ("", false, false)]
+    {
+        let mut flow = Fixture::start();
+        flow.request("charge", step(true));
+        let error = CallError { code: 9, from_actor: true, ..Default::default() };
+        let outcome = Some(step_report::Outcome::Error(error));
+        let report = StepReport { outcome, error_class: class.into(), ..Default::default() };
+        flow.request("charge", Request::Report(report));
+        let mut flow = flow.after_crash();
+        assert_eq!(flow.request("charge", step(is_new)).is_empty(), is_blocked);
+        assert_eq!(flow.blocked().is_some(), is_blocked);
     }
 }
