@@ -5,7 +5,7 @@ from __future__ import annotations
 import enum
 import itertools
 import sys
-from collections import defaultdict, deque
+from collections import OrderedDict, defaultdict, deque
 from dataclasses import dataclass, field
 from datetime import date, datetime, timezone
 from decimal import Decimal
@@ -76,7 +76,7 @@ RECEIPT = Receipt(Decimal("0.10"), Duration(seconds=3))
 VALUES: list[Any] = [
     *(RECEIPT, User(id=UUID(int=1)), datetime(2030, 1, 2, tzinfo=timezone.utc), UUID(int=2)),
     *(Color.RED, Point(1, Decimal(2)), (1, "a"), (), {1, 2}, {3: b"x"}, {"a": [Color.RED, None]}),
-    deque([1, Decimal(2)], maxlen=2),
+    *(deque([1, Decimal(2)], maxlen=2), {"a": [OrderedDict(b=1, a=2)]}),
     *(Duration(), [Duration(seconds=1)], None, {"$pythonTypes": "os:system", "value": "x"}),
 ]
 

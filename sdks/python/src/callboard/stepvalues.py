@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+from collections import OrderedDict
 from typing import Any
 
 from google.protobuf.message import Message
@@ -41,7 +42,7 @@ class StepCodec:
         try:
             payload = Payload()
             fill_payload(payload, self._codec, value)
-            if not _has_types(value):
+            if not _has_types(value) and (self._is_declared or not _has_ordered_dict(value)):
                 return self._with_details(value, payload) if details else payload
             plain, types = typedvalues.split(value)
         except (TypeError, NameError):  # the latter for an annotation that cannot be resolved
@@ -131,6 +132,13 @@ def _unwrap(payload: Payload) -> object:
 
 def _is_plain(value: object) -> bool:
     return typedvalues.split(value)[1] is None
+
+
+def _has_ordered_dict(value: object) -> bool:
+    """Plain JSON accepts an `OrderedDict`, but would restore it as a `dict`."""
+    if isinstance(value, dict):
+        return isinstance(value, OrderedDict) or any(map(_has_ordered_dict, value.values()))
+    return isinstance(value, list) and any(map(_has_ordered_dict, value))
 
 
 def _has_types(value: object) -> bool:
