@@ -295,13 +295,3 @@ def test_callers_read_the_custom_status(app):
     run.signal("go")
     run.result()
     assert run.call("status")["customStatus"] == "sent"
-
-
-def test_a_race_that_was_lost_during_an_outage_starts_no_step(app):
-    work = race("r", approve=[signal("go"), step("pay")], reject=[signal("no")])
-    run = app.start(work).suspends("r/reject/no").waits("r/approve/go")
-    app.deploy()
-    run.signal("go")
-    run.signal("no")
-    app.deploy("v1")
-    assert (run.result()[0]["winner"], run.names()) == ("reject", [])

@@ -1,59 +1,148 @@
-//! Holds back the first effects of a resumed function, until all its branches have received the events that they missed.
+//! Lets a resumed function receive the events that it has missed, as if it had been running.
 //!
-//! After an outage, one branch of a race would otherwise start a step although a deadline in another has long passed.
+//! After an outage, one branch of a race would otherwise start a step although a deadline in another has long passed. A
+//! branch that only reads the time between two signals would lose its place to that deadline.
 
-use callboard_types::Tick;
+use std::collections::BTreeSet;
 
-use super::{history::History, host::HostLink};
-use crate::{context::Context, state::RunState};
+use callboard_proto::host::v1::{WorkflowRequest, workflow_request::Request};
 
-/// How long effects are held back at most, in milliseconds. A steady flow of signals must not delay them forever.
-const WAIT_MS: u64 = 5_000;
+use super::history::History;
+use crate::{
+    context::Context,
+    journal::{Entry, Event, Kind},
+    state::RunState,
+};
 
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) enum CatchUp {
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Phase {
     /// No event has had to wait for another branch so far.
     #[default]
     Watching,
-    Since(Tick),
+    /// The signals before this entry count as missed. A steady flow of later ones must not delay the function forever.
+    Before(u64),
     Done,
 }
 
+#[derive(Debug, Default)]
+pub(super) struct CatchUp {
+    phase: Phase,
+    /// The waits for signals that the function has requested since it received its last outcome.
+    recent_waits: BTreeSet<String>,
+    /// The time of that outcome.
+    woken_at: i64,
+    /// The elapsed sleep that may begin, and the outcome before which it belongs, or 0.
+    admitted: Option<(String, u64)>,
+}
+
+/// Returns true for a sleep that ends at once, such as `now`.
+pub(super) fn is_elapsed(cx: &Context<'_>, request: &WorkflowRequest) -> bool {
+    let Some(Request::Sleep(sleep)) = &request.request else { return false };
+    if sleep.until_ms == 0 { sleep.duration_ms == 0 } else { sleep.until_ms <= cx.now.wall }
+}
+
 impl CatchUp {
-    pub(super) fn holds_effects(self) -> bool {
-        matches!(self, Self::Since(_))
+    pub(super) fn is_active(&self) -> bool {
+        matches!(self.phase, Phase::Before(_))
+    }
+
+    /// Returns true if the operation must not begin yet.
+    pub(super) fn holds(&self, cx: &Context<'_>, request: &WorkflowRequest, kind: Kind) -> bool {
+        let is_admitted = self.admitted.as_ref().is_some_and(|it| it.0 == request.name);
+        self.is_active() && (kind.has_effect() || is_elapsed(cx, request) && !is_admitted)
     }
 
     /// `requests` counts those that have not begun.
-    pub(super) fn observe(
-        &mut self,
-        now: Tick,
-        state: &RunState,
-        history: &History,
-        requests: usize,
-    ) {
-        if matches!(self, Self::Watching)
+    pub(super) fn observe(&mut self, state: &RunState, history: &History, requests: usize) {
+        if self.phase == Phase::Watching
             && history.waiters() + requests > 1
-            && has_event(state, history)
+            && has_event(state, history, u64::MAX)
         {
-            *self = Self::Since(now);
+            self.phase = Phase::Before(state.entries);
         }
     }
 
-    /// Returns true once the function has reacted to the last event.
-    pub(super) fn is_over(
-        self,
-        cx: &mut Context<'_>,
+    pub(super) fn on_request(
+        &mut self,
+        cx: &Context<'_>,
         state: &RunState,
         history: &History,
-        host: &mut HostLink,
+        request: &WorkflowRequest,
+    ) {
+        if self.phase != Phase::Done && matches!(request.request, Some(Request::Signal(_))) {
+            self.recent_waits.insert(request.name.clone());
+        }
+        self.observe(state, history, 1);
+        // The wait with which this sleep races may follow.
+        if self.phase == Phase::Watching && !history.signals.is_empty() && is_elapsed(cx, request) {
+            self.phase = Phase::Before(state.entries);
+        }
+    }
+
+    pub(super) fn on_woken(&mut self, outcome_at: i64) {
+        self.recent_waits.clear();
+        self.woken_at = outcome_at;
+    }
+
+    /// Later events have not been missed, but compete with the effect.
+    pub(super) fn on_begun(&mut self, kind: Kind) {
+        if kind.has_effect() && !self.is_active() {
+            self.end(true);
+        }
+    }
+
+    pub(super) fn has_missed_event(&self, state: &RunState, history: &History) -> bool {
+        matches!(self.phase, Phase::Before(entry) if has_event(state, history, entry))
+    }
+
+    pub(super) fn end(&mut self, is_final: bool) {
+        self.phase = if is_final { Phase::Done } else { Phase::Watching };
+    }
+
+    /// Lets an elapsed sleep begin. Returns true if it precedes the missed events.
+    pub(super) fn admit(
+        &mut self,
+        cx: &Context<'_>,
+        state: &RunState,
+        history: &History,
+        request: &WorkflowRequest,
     ) -> bool {
-        let is_overdue = matches!(self, Self::Since(at) if at.plus_millis(WAIT_MS) <= cx.now.tick);
-        is_overdue || !has_event(state, history) && !host.may_react(cx)
+        let Some(Request::Sleep(sleep)) = &request.request else { return false };
+        let mut waits = state.waiting.iter().filter(|it| it.has_signal);
+        let is_first = if sleep.until_ms == 0 {
+            // A wait that began together with the sleep polls for its signal.
+            !waits.any(|it| self.recent_waits.contains(&it.name) && it.since >= self.woken_at)
+        } else {
+            let signals = waits.filter_map(|it| history.signals.arrived_at(&it.target));
+            signals.chain(history.peek().map(|(_, it)| it.at)).all(|at| sleep.until_ms < at)
+        };
+        let is_first = is_first && history.order.is_open() && !cx.has_old_nodes;
+        let before = history.order.first_unreleased().filter(|_| is_first);
+        self.admitted = Some((request.name.clone(), before.map_or(0, |rank| rank.0)));
+        is_first
+    }
+
+    /// Gives the entry of the admitted sleep its place.
+    pub(super) fn place(&mut self, entries: &mut [Entry]) {
+        let Some((name, before)) = &self.admitted else { return };
+        let is_own = |it: &&mut Entry| it.event == Event::Ended && it.name == *name && !it.refused;
+        if let Some(entry) = entries.iter_mut().find(is_own) {
+            entry.before = *before;
+            self.admitted = None;
+        }
     }
 }
 
-fn has_event(state: &RunState, history: &History) -> bool {
+/// Returns true if the function can receive an outcome, or a signal that arrived before the entry `limit`.
+fn has_event(state: &RunState, history: &History, limit: u64) -> bool {
+    let mut waits = state.waiting.iter().filter(|it| it.has_signal);
+    // An outcome that is missing, such as a permit after a retry, also holds back the signals.
+    let may_receive =
+        history.order.first_unreleased().is_none() || history.order.skippable().is_some();
     history.peek().is_some()
-        || state.waiting.iter().any(|it| it.has_signal && history.is_requested(&it.name))
+        || may_receive
+            && waits.any(|it| {
+                history.is_requested(&it.name)
+                    && history.signals.arrival(&it.target).is_some_and(|entry| entry < limit)
+            })
 }

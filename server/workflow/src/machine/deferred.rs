@@ -70,11 +70,16 @@ impl Deferred {
         self.remove(|it| (has_room || !permits::is_limit(it)) && !tentative.covers(&it.name))
     }
 
-    /// Takes the oldest sleep or wait for a signal.
-    pub(super) fn take_wait(&mut self, tentative: &Tentative) -> Option<Asked> {
+    /// Takes the oldest sleep or wait for a signal that `matches`.
+    pub(super) fn take_wait(
+        &mut self,
+        tentative: &Tentative,
+        matches: impl Fn(&WorkflowRequest) -> bool,
+    ) -> Option<Asked> {
         self.remove(|it| {
             matches!(it.request, Some(Request::Sleep(_) | Request::Signal(_)))
                 && !tentative.covers(&it.name)
+                && matches(it)
         })
     }
 

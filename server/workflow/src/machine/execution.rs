@@ -8,7 +8,7 @@ use callboard_proto::host::v1::{
 use callboard_types::Tick;
 
 use super::{
-    catch_up::CatchUp,
+    catch_up::{CatchUp, is_elapsed},
     commands,
     compensation::{self, Compensation},
     custom_status::CustomStatus,
@@ -108,7 +108,7 @@ impl Execution {
         self.may_start(cx, state)
             && self.history.accepts_any_name()
             && self.tentative.is_empty()
-            && !self.catch_up.holds_effects()
+            && !self.catch_up.is_active()
             && self.starter.unclaimed.is_empty()
             && self.history.signals.is_empty()
             && !cx.always_replays
@@ -194,6 +194,7 @@ impl Execution {
             _ if self.kept_request.has_name(name) => self.compensation.wait(index, false),
             _ => {
                 self.host.on_operation();
+                self.catch_up.on_request(cx, state, &self.history, &asked.request);
                 self.on_operation(cx, state, asked);
             }
         }
@@ -227,8 +228,7 @@ impl Execution {
             self.confirm(cx, state);
         }
         let known = (&self.history, &self.starter.unclaimed);
-        self.catch_up.observe(cx.now.tick, state, &self.history, 1);
-        let is_held = kind.has_effect() && self.catch_up.holds_effects();
+        let is_held = self.catch_up.holds(cx, request, kind);
         match route(state, known, request, kind, self.may_start(cx, state) && !is_held) {
             Route::Replay { was_refused } => {
                 if was_refused {
@@ -298,9 +298,7 @@ impl Execution {
                 Ok(pending) => pending,
                 Err(blocked) => return self.block(blocked),
             };
-        if pending.kind.has_effect() && !self.catch_up.holds_effects() {
-            self.catch_up = CatchUp::Done;
-        }
+        self.catch_up.on_begun(pending.kind);
         pending.after_error = self.history.errors.latest();
         // Before a forced retry, the function may have removed the step's partial work.
         pending.checkpoint = self.history.checkpoints.of(&pending).filter(|_| !state.forced);
@@ -332,6 +330,7 @@ impl Execution {
 
     /// Appends the new entries to the journal and to the history.
     pub(super) fn sync(&mut self, cx: &mut Context<'_>, state: &mut RunState) {
+        self.catch_up.place(&mut cx.changes.entries);
         for entry in lifecycle::append(cx, state) {
             if entry.event == Event::Ended {
                 self.starter.remove(&entry.name);
@@ -392,7 +391,7 @@ impl Execution {
         self.kept_request.keep_if_due(state, &mut self.history, &mut self.compensation);
         let receiver = waits::next_receiver(&mut state.waiting, &self.history.signals);
         let receiver = receiver.filter(|_| !self.has_returned);
-        self.catch_up.observe(cx.now.tick, state, &self.history, self.deferred.len());
+        self.catch_up.observe(state, &self.history, self.deferred.len());
         let is_held = !self.has_returned
             && self.pacing.may_signal_precede(&self.history, receiver.map(|it| it.arrival))
             || self.pacing.may_race_precede(&self.history)
@@ -400,7 +399,7 @@ impl Execution {
         if self.end.is_none() && self.tentative.has_releases() && self.host.await_reaction(cx) {
             self.tentative.confirm_releases(cx, state, &self.history);
         }
-        if !is_held && self.pacing.release(cx, &mut self.history, &mut self.host) {
+        if !is_held && self.release(cx) {
             return true;
         }
         if self.history.take_decisions() {
@@ -433,7 +432,7 @@ impl Execution {
         match (receiver, skippable) {
             (_, Some(rank)) => self.history.pass(rank),
             (Some(receiver), _) => receiver.receive(cx, state, &self.history),
-            (None, None) => return self.pacing.release(cx, &mut self.history, &mut self.host),
+            (None, None) => return self.release(cx),
         }
         true
     }
@@ -453,7 +452,7 @@ impl Execution {
             self.tentative.add_winner(request.name, winner, self.history.position(), cx.now.tick);
         } else if has_continued && self.confirm(cx, state) {
             self.has_progressed = true;
-        } else if self.catch_up.holds_effects() {
+        } else if self.catch_up.is_active() {
             return self.catch_up(cx, state);
         } else if let Some(last) = &self.last_request
             && last.end_overdue_loser(cx, state, &self.history)
@@ -484,19 +483,32 @@ impl Execution {
 
     /// Begins the waits that may receive a missed event, and then all other operations. Returns false if none is due.
     fn catch_up(&mut self, cx: &mut Context<'_>, state: &mut RunState) -> bool {
-        if has_capacity(state)
-            && let Some(wait) = self.deferred.take_wait(&self.tentative)
-        {
+        let has_room = has_capacity(state);
+        let is_timed = |it: &_| has_room && !is_elapsed(cx, it);
+        if let Some(wait) = self.deferred.take_wait(&self.tentative, is_timed) {
             self.on_operation(cx, state, wait);
-        } else if self.has_returned
-            || self.catch_up.is_over(cx, state, &self.history, &mut self.host)
-        {
-            self.catch_up = CatchUp::Done;
+        } else if !self.has_returned && self.host.may_react(cx) {
+            return false;
+        } else if self.has_returned || !self.catch_up.has_missed_event(state, &self.history) {
+            self.catch_up.end(self.has_returned);
             self.deferred.take_all().for_each(|asked| self.on_operation(cx, state, asked));
+        } else if let Some(sleep) = self.deferred.take_wait(&self.tentative, |_| has_room) {
+            let is_first = self.catch_up.admit(cx, state, &self.history, &sleep.request);
+            self.on_operation(cx, state, sleep);
+            if is_first {
+                self.release(cx);
+            }
         } else {
             return false;
         }
         true
+    }
+
+    /// Sends the next outcome to the function. Returns false if there is none.
+    fn release(&mut self, cx: &mut Context<'_>) -> bool {
+        let Some((_, next)) = self.history.peek() else { return false };
+        self.catch_up.on_woken(next.at);
+        self.pacing.release(cx, &mut self.history, &mut self.host)
     }
 
     /// Decides about an execution that runs no step.

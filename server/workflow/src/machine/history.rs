@@ -40,7 +40,7 @@ pub(super) struct Known {
     /// The time of that outcome.
     pub(super) ended_at: i64,
     /// The operation's place in a race: its last entry, or the arrival of the signal that it has received. It is 0 for
-    /// the entries that an inner race adds when it is decided.
+    /// the entries that an inner race adds when it is decided, and for a sleep that precedes missed events.
     occurred: u64,
     /// The entry with which it ended, until it is released.
     outcome: Option<Box<Entry>>,
@@ -176,9 +176,11 @@ impl History {
         let known = self.known.get_mut(&entry.name).expect("the operation was just added");
         known.ended = Some(rank);
         known.ended_at = entry.at;
-        known.occurred = if is_race || entry.abandoned { 0 } else { arrival.unwrap_or(number) };
+        let is_placed_sleep = known.kind == Kind::Sleep && entry.before > 0;
+        let takes_no_time = is_race || entry.abandoned || is_placed_sleep;
+        known.occurred = if takes_no_time { 0 } else { arrival.unwrap_or(number) };
         let is_grant = known.kind == Kind::Limit && entry.error.is_none();
-        if arrival.is_some() || !known.is_required && !is_grant {
+        if arrival.is_some() || is_placed_sleep || !known.is_required && !is_grant {
             self.order.fix(rank);
         }
         // A replay does not request the compensations that have ended.

@@ -43,6 +43,11 @@ impl Signals {
         self.first_key(name).map(|key| key.1)
     }
 
+    /// Returns the time of that signal.
+    pub(super) fn arrived_at(&self, name: &str) -> Option<i64> {
+        self.unread.get(self.first_key(name)?).map(|signal| signal.at)
+    }
+
     /// Returns true if an unread signal arrived before this entry.
     pub(super) fn precede(&self, number: u64) -> bool {
         self.counts.keys().any(|name| self.arrival(name).is_some_and(|it| it < number))

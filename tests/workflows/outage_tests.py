@@ -1,0 +1,61 @@
+"""A function receives the events of a period without hosts as if it had been running."""
+
+import time
+
+import pytest
+
+from processes import eventually
+from programs import op, race, repeat, scope, signal, sleep, step
+from script_app import LANGUAGES
+
+
+@pytest.fixture(scope="module", params=LANGUAGES)
+def language(request):
+    return request.param
+
+
+def send_without_host(run, *signals):
+    run.app.deploy()
+    for name, value in signals:
+        run.signal(name, value)
+
+
+def test_a_race_that_was_lost_during_an_outage_starts_no_step(app):
+    work = race("r", approve=[signal("go"), step("pay")], reject=[signal("no")])
+    run = app.start(work).suspends("r/reject/no").waits("r/approve/go")
+    send_without_host(run, ("go", None), ("no", None))
+    app.deploy("v1")
+    assert (run.result()[0]["winner"], run.names()) == ("reject", [])
+
+
+def test_a_listener_that_reads_the_time_receives_the_signals_before_its_rival(app):
+    listener = [repeat("item", 9, signal("item"), op("now", "at"))]
+    run = app.start(race("r", listener=listener, main=[signal("end")])).suspends("r/main/end")
+    send_without_host(run, ("item", 1), ("item", 2), ("item", 3), ("end", None), ("item", 4))
+    app.deploy("v1")
+    assert run.result()[0]["winner"] == "main"
+    ended = [it["name"] for it in run.journal() if it["event"] == "ended" and "error" not in it]
+    assert sum(name.endswith("/at") for name in ended) == 3
+    assert run.state()["unread"] == {"item": 1}
+
+
+def test_a_poll_receives_a_signal_of_the_outage(app):
+    poll = race("poll", none=[sleep("none", 0)], item=[signal("item")])
+    run = app.start(race("r", main=[signal("go"), poll], other=[signal("end")]))
+    send_without_host(run.suspends("r/other/end"), ("go", None), ("item", 1), ("end", None))
+    app.deploy("v1")
+    assert run.result()[0]["value"][1] == {"winner": "item", "value": [1]}
+
+
+def test_a_signal_after_a_fixed_deadline_loses_its_race(app):
+    end = int(time.time() * 1000) + 3000
+    contest = race("r", bid=[signal("bid")], end=[op("sleep", "end", until_ms=end)])
+    app.deploy()
+    run = app.start(*(scope(str(number), contest) for number in range(3)))
+    send_without_host(run, ("bid", 1), ("bid", 2))
+    eventually(lambda: time.time() * 1000 > end + 1)
+    run.signal("bid", 3)
+    app.deploy("v1")
+    signals = [it["at"] for it in run.journal() if it["event"] == "signal"]
+    expected = ["bid" if at <= end else "end" for at in signals]
+    assert [it["winner"] for [it] in run.result()] == expected
