@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import io
 import threading
+import weakref
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
@@ -198,3 +200,20 @@ async def a_step_keeps_the_resources_of_its_function_after_the_turn(server: str)
         for connector in connections._connectors.values():
             connector.sessions[0].finish()
         assert await run.result() == "text"
+
+
+async def a_worker_that_waits_for_a_queue_ends_without_an_error_in_the_log(
+    server: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    workers: list[weakref.ref[Any]] = []
+
+    @workflow
+    async def idle_worker(wf: Workflow, _: None) -> None:
+        workers.append(weakref.ref(asyncio.create_task(asyncio.Queue[int]().get())))
+        await wf.now("now")
+
+    async with served(server, idle_worker) as client:
+        await idle_worker.ref(client, "r").run()
+    gc.collect()
+    assert [it() for it in workers] == [None]
+    assert "destroyed" not in caplog.text

@@ -99,6 +99,8 @@ class Branches:
         """Leaves the remaining tasks to the event loop. Queued callbacks still run."""
         self._observer = None
         self.unawaited.clear()
+        for task in self._tasks:
+            task.allow_pending()
         self._tasks.clear()
         self._failed.clear()
         self.failed_cleanups.clear()

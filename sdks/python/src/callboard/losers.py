@@ -63,6 +63,10 @@ class BranchTask(NumberedTask):
         """Returns the exception if nothing has read it. asyncio still logs it."""
         return None if self._is_read else self._exception
 
+    def allow_pending(self) -> None:
+        """Keeps asyncio from logging an error if the task never ends, as after a suspension."""
+        self._log_destroy_pending = False
+
     def has_failed(self) -> bool:
         """Returns whether the task has raised an exception, without reading it."""
         return self._exception is not None
