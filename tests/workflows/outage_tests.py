@@ -5,7 +5,7 @@ import time
 import pytest
 
 from processes import eventually
-from programs import op, race, repeat, scope, signal, sleep, step
+from programs import note, op, parallel, race, repeat, scope, signal, sleep, step
 from script_app import LANGUAGES
 
 
@@ -59,3 +59,29 @@ def test_a_signal_after_a_fixed_deadline_loses_its_race(app):
     signals = [it["at"] for it in run.journal() if it["event"] == "signal"]
     expected = ["bid" if at <= end else "end" for at in signals]
     assert [it["winner"] for [it] in run.result()] == expected
+
+
+def test_fixed_times_keep_their_places_among_signals(app):
+    times = [int(time.time() * 1000) + 1000 * number for number in (3, 4)]
+    ticks = [note(f"tick{at}", op("sleep", f"tick{at}", until_ms=at)) for at in times]
+    prices = [scope(str(number), note("price", signal("price"))) for number in range(3)]
+    app.deploy()
+    run = app.start(parallel(prices, ticks))
+    for at in (0, *times):
+        eventually(lambda at=at: time.time() * 1000 > at + 1)
+        run.signal("price")
+    app.deploy("v1")
+    run.result()
+    arrivals = [(it["at"], False) for it in run.journal() if it["event"] == "signal"]
+    expected = [is_tick for _, is_tick in sorted(arrivals + [(at, True) for at in times])]
+    assert [name.startswith("tick") for name in run.names("note")] == expected
+
+
+def test_a_signal_after_a_fixed_deadline_also_loses_after_a_slow_step(app, key):
+    end = int(time.time() * 1000)
+    contest = race("r", bid=[signal("bid")], end=[op("sleep", "end", until_ms=end - 1)])
+    run = app.start(step("slow", until=key), contest).logs("slow")
+    run.signal("bid")
+    app.release(key)
+    assert run.result()[1]["winner"] == "end"
+    assert run.state()["unread"] == {"bid": 1}

@@ -35,10 +35,12 @@ pub(super) struct CatchUp {
     admitted: Option<(String, u64)>,
 }
 
-/// Returns true for a sleep that ends at once, such as `now`.
-pub(super) fn is_elapsed(cx: &Context<'_>, request: &WorkflowRequest) -> bool {
-    let Some(Request::Sleep(sleep)) = &request.request else { return false };
-    if sleep.until_ms == 0 { sleep.duration_ms == 0 } else { sleep.until_ms <= cx.now.wall }
+/// Returns the due time of a sleep that ends at once, which is 0 for `now`.
+fn elapsed(cx: &Context<'_>, request: &WorkflowRequest) -> Option<i64> {
+    let Some(Request::Sleep(sleep)) = &request.request else { return None };
+    let has_ended =
+        if sleep.until_ms == 0 { sleep.duration_ms == 0 } else { sleep.until_ms <= cx.now.wall };
+    has_ended.then_some(sleep.until_ms)
 }
 
 impl CatchUp {
@@ -49,7 +51,7 @@ impl CatchUp {
     /// Returns true if the operation must not begin yet.
     pub(super) fn holds(&self, cx: &Context<'_>, request: &WorkflowRequest, kind: Kind) -> bool {
         let is_admitted = self.admitted.as_ref().is_some_and(|it| it.0 == request.name);
-        self.is_active() && (kind.has_effect() || is_elapsed(cx, request) && !is_admitted)
+        self.is_active() && (kind.has_effect() || elapsed(cx, request).is_some() && !is_admitted)
     }
 
     /// `requests` counts those that have not begun.
@@ -73,8 +75,13 @@ impl CatchUp {
             self.recent_waits.insert(request.name.clone());
         }
         self.observe(state, history, 1);
-        // The wait with which this sleep races may follow.
-        if self.phase == Phase::Watching && !history.signals.is_empty() && is_elapsed(cx, request) {
+        // The wait with which this sleep races may follow. A fixed deadline also keeps its place after a slow step.
+        let may_race = elapsed(cx, request).is_some_and(|until_ms| match self.phase {
+            Phase::Watching => true,
+            Phase::Before(_) => false,
+            Phase::Done => until_ms != 0,
+        });
+        if may_race && !history.signals.is_empty() {
             self.phase = Phase::Before(state.entries);
         }
     }
@@ -99,27 +106,31 @@ impl CatchUp {
         self.phase = if is_final { Phase::Done } else { Phase::Watching };
     }
 
-    /// Lets an elapsed sleep begin. Returns true if it precedes the missed events.
-    pub(super) fn admit(
+    /// Lets the earliest elapsed sleep begin, unless a missed event is older. Returns its name, and whether it comes first.
+    pub(super) fn admit<'a>(
         &mut self,
         cx: &Context<'_>,
         state: &RunState,
         history: &History,
-        request: &WorkflowRequest,
-    ) -> bool {
-        let Some(Request::Sleep(sleep)) = &request.request else { return false };
+        requests: impl Iterator<Item = &'a WorkflowRequest>,
+    ) -> Option<(String, bool)> {
+        let (until_ms, name) =
+            requests.filter_map(|it| Some((elapsed(cx, it)?, &it.name))).min()?;
         let mut waits = state.waiting.iter().filter(|it| it.has_signal);
-        let is_first = if sleep.until_ms == 0 {
+        let mut is_first = history.order.is_open() && !cx.has_old_nodes;
+        if until_ms == 0 {
             // A wait that began together with the sleep polls for its signal.
-            !waits.any(|it| self.recent_waits.contains(&it.name) && it.since >= self.woken_at)
+            is_first &=
+                !waits.any(|it| self.recent_waits.contains(&it.name) && it.since >= self.woken_at);
         } else {
             let signals = waits.filter_map(|it| history.signals.arrived_at(&it.target));
-            signals.chain(history.peek().map(|(_, it)| it.at)).all(|at| sleep.until_ms < at)
-        };
-        let is_first = is_first && history.order.is_open() && !cx.has_old_nodes;
+            if signals.chain(history.peek().map(|(_, it)| it.at)).any(|at| at <= until_ms) {
+                return None;
+            }
+        }
         let before = history.order.first_unreleased().filter(|_| is_first);
-        self.admitted = Some((request.name.clone(), before.map_or(0, |rank| rank.0)));
-        is_first
+        self.admitted = Some((name.clone(), before.map_or(0, |rank| rank.0)));
+        Some((name.clone(), is_first))
     }
 
     /// Gives the entry of the admitted sleep its place.

@@ -70,6 +70,14 @@ impl Deferred {
         self.remove(|it| (has_room || !permits::is_limit(it)) && !tentative.covers(&it.name))
     }
 
+    /// Returns the requests that no tentative decision holds back.
+    pub(super) fn open<'a>(
+        &'a self,
+        tentative: &'a Tentative,
+    ) -> impl Iterator<Item = &'a WorkflowRequest> {
+        self.queue.iter().map(|asked| &asked.request).filter(|it| !tentative.covers(&it.name))
+    }
+
     /// Takes the oldest sleep or wait for a signal that `matches`.
     pub(super) fn take_wait(
         &mut self,

@@ -8,7 +8,7 @@ use callboard_proto::host::v1::{
 use callboard_types::Tick;
 
 use super::{
-    catch_up::{CatchUp, is_elapsed},
+    catch_up::CatchUp,
     commands,
     compensation::{self, Compensation},
     custom_status::CustomStatus,
@@ -395,7 +395,9 @@ impl Execution {
         let is_held = !self.has_returned
             && self.pacing.may_signal_precede(&self.history, receiver.map(|it| it.arrival))
             || self.pacing.may_race_precede(&self.history)
-            || self.pacing.may_patch_precede(&self.history) && self.host.is_prompt();
+            || self.host.is_prompt()
+                && (self.pacing.may_patch_precede(&self.history)
+                    || self.catch_up.is_active() && self.pacing.may_sleep_precede(&self.history));
         if self.end.is_none() && self.tentative.has_releases() && self.host.await_reaction(cx) {
             self.tentative.confirm_releases(cx, state, &self.history);
         }
@@ -484,22 +486,25 @@ impl Execution {
     /// Begins the waits that may receive a missed event, and then all other operations. Returns false if none is due.
     fn catch_up(&mut self, cx: &mut Context<'_>, state: &mut RunState) -> bool {
         let has_room = has_capacity(state);
-        let is_timed = |it: &_| has_room && !is_elapsed(cx, it);
-        if let Some(wait) = self.deferred.take_wait(&self.tentative, is_timed) {
+        let may_begin = |it: &_| has_room && !self.catch_up.holds(cx, it, Kind::Sleep);
+        if let Some(wait) = self.deferred.take_wait(&self.tentative, may_begin) {
             self.on_operation(cx, state, wait);
         } else if !self.has_returned && self.host.may_react(cx) {
             return false;
         } else if self.has_returned || !self.catch_up.has_missed_event(state, &self.history) {
             self.catch_up.end(self.has_returned);
             self.deferred.take_all().for_each(|asked| self.on_operation(cx, state, asked));
-        } else if let Some(sleep) = self.deferred.take_wait(&self.tentative, |_| has_room) {
-            let is_first = self.catch_up.admit(cx, state, &self.history, &sleep.request);
-            self.on_operation(cx, state, sleep);
+        } else {
+            let requests = self.deferred.open(&self.tentative).filter(|_| has_room);
+            let Some((name, is_first)) = self.catch_up.admit(cx, state, &self.history, requests)
+            else {
+                return false;
+            };
+            let sleep = self.deferred.remove(|it| it.name == name);
+            sleep.into_iter().for_each(|sleep| self.on_operation(cx, state, sleep));
             if is_first {
                 self.release(cx);
             }
-        } else {
-            return false;
         }
         true
     }

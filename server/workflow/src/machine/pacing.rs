@@ -45,6 +45,14 @@ impl Pacing {
         next.is_some_and(|(_, next)| next.since < self.ended_at || history.waiters() > 1)
     }
 
+    /// Returns true if the branch that a wait has woken may request a sleep that was due before the next outcome.
+    pub(super) fn may_sleep_precede(&self, history: &History) -> bool {
+        self.follows_wait
+            && history.is_replayed()
+            && history.order.is_open()
+            && history.peek().is_some()
+    }
+
     /// Returns true if the loser of a race may be about to request its clean-up.
     pub(super) fn follows_loser(&self) -> bool {
         self.loser_woken_at.is_some()
