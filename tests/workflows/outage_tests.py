@@ -4,9 +4,11 @@ import time
 
 import pytest
 
+from language_hosts import build
 from processes import eventually
 from programs import note, op, parallel, race, repeat, scope, signal, sleep, step
 from script_app import LANGUAGES
+from script_cluster import ScriptCluster
 
 
 @pytest.fixture(scope="module", params=LANGUAGES)
@@ -85,3 +87,22 @@ def test_a_signal_after_a_fixed_deadline_also_loses_after_a_slow_step(app, key):
     app.release(key)
     assert run.result()[1]["winner"] == "end"
     assert run.state()["unread"] == {"bid": 1}
+
+
+def test_the_earliest_of_several_past_deadlines_wins(app):
+    deadlines = {
+        name: [op("sleep", "s", until_ms=at)] for name, at in zip("abc", (3, 1, 2), strict=True)
+    }
+    assert app.start(race("r", **deadlines)).result()[0]["winner"] == "b"
+
+
+def test_a_late_signal_also_loses_in_a_replay(tmp_path, language):
+    contest = race("r", bid=[signal("bid")], end=[op("sleep", "end", until_ms=1)])
+    build([language])
+    with ScriptCluster(tmp_path) as cluster:
+        client = cluster.start(WORKFLOWS__ALWAYS_REPLAY="true")
+        cluster.script_host(language)
+        client.send("/Script/late/start", [signal("go"), contest])
+        client.send("/Script/late/signal.bid", 1)
+        client.send("/Script/late/signal.go", 1)
+        assert client.call("Script/late/result")[1]["winner"] == "end"

@@ -77,11 +77,11 @@ impl CatchUp {
         self.observe(state, history, 1);
         // The wait with which this sleep races may follow. A fixed deadline also keeps its place after a slow step.
         let may_race = elapsed(cx, request).is_some_and(|until_ms| match self.phase {
-            Phase::Watching => true,
+            Phase::Watching => until_ms != 0 || !history.signals.is_empty(),
             Phase::Before(_) => false,
             Phase::Done => until_ms != 0,
         });
-        if may_race && !history.signals.is_empty() {
+        if may_race {
             self.phase = Phase::Before(state.entries);
         }
     }
@@ -128,8 +128,9 @@ impl CatchUp {
                 return None;
             }
         }
-        let before = history.order.first_unreleased().filter(|_| is_first);
-        self.admitted = Some((name.clone(), before.map_or(0, |rank| rank.0)));
+        // A replay must keep this place too, even if no outcome follows it yet.
+        let before = if is_first { history.position() } else { 0 };
+        self.admitted = Some((name.clone(), before));
         Some((name.clone(), is_first))
     }
 

@@ -491,20 +491,21 @@ impl Execution {
             self.on_operation(cx, state, wait);
         } else if !self.has_returned && self.host.may_react(cx) {
             return false;
-        } else if self.has_returned || !self.catch_up.has_missed_event(state, &self.history) {
-            self.catch_up.end(self.has_returned);
-            self.deferred.take_all().for_each(|asked| self.on_operation(cx, state, asked));
-        } else {
-            let requests = self.deferred.open(&self.tentative).filter(|_| has_room);
-            let Some((name, is_first)) = self.catch_up.admit(cx, state, &self.history, requests)
-            else {
-                return false;
-            };
+        } else if has_room
+            && !self.has_returned
+            && let Some((name, is_first)) =
+                self.catch_up.admit(cx, state, &self.history, self.deferred.open(&self.tentative))
+        {
             let sleep = self.deferred.remove(|it| it.name == name);
             sleep.into_iter().for_each(|sleep| self.on_operation(cx, state, sleep));
             if is_first {
                 self.release(cx);
             }
+        } else if self.has_returned || !self.catch_up.has_missed_event(state, &self.history) {
+            self.catch_up.end(self.has_returned);
+            self.deferred.take_all().for_each(|asked| self.on_operation(cx, state, asked));
+        } else {
+            return false;
         }
         true
     }
