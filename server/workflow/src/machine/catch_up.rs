@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use callboard_proto::host::v1::{WorkflowRequest, workflow_request::Request};
 
-use super::history::History;
+use super::{history::History, pacing::is_stopped_wait};
 use crate::{
     context::Context,
     journal::{Entry, Event, Kind},
@@ -114,6 +114,9 @@ impl CatchUp {
         history: &History,
         requests: impl Iterator<Item = &'a WorkflowRequest>,
     ) -> Option<(String, bool)> {
+        if history.peek().is_some_and(|(_, next)| is_stopped_wait(next)) {
+            return None;
+        }
         let (until_ms, name) =
             requests.filter_map(|it| Some((elapsed(cx, it)?, &it.name))).min()?;
         let mut waits = state.waiting.iter().filter(|it| it.has_signal);

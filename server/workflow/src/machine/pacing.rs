@@ -3,7 +3,15 @@
 //! Each such wait costs a round trip, so it applies only where the reaction can put another outcome first.
 
 use super::{history::History, host::HostLink, order::Rank};
-use crate::{context::Context, journal::Kind};
+use crate::{
+    context::Context,
+    journal::{Entry, Kind},
+};
+
+/// Returns true for a wait that a cancellation or a race has ended. These end together, so no sleep comes between them.
+pub(super) fn is_stopped_wait(outcome: &Entry) -> bool {
+    outcome.kind.is_some_and(Kind::is_wait) && outcome.error.is_some()
+}
 
 /// Describes the outcome that was released last.
 #[derive(Debug, Default)]
@@ -50,7 +58,7 @@ impl Pacing {
         self.follows_wait
             && history.is_replayed()
             && history.order.is_open()
-            && history.peek().is_some()
+            && history.peek().is_some_and(|(_, next)| !is_stopped_wait(next))
     }
 
     /// Returns true if the loser of a race may be about to request its clean-up.
