@@ -4,7 +4,7 @@ import hashlib
 
 import pytest
 
-from language_hosts import build
+from language_hosts import PROXIES, build
 from lossy_relay import LossyRelay
 from processes import TIMEOUT, eventually, kill_tree
 from programs import (
@@ -236,6 +236,17 @@ def test_parallel_waits_receive_a_signal_in_the_order_of_their_requests(app, del
     run.signal("job", 1)
     run.signal("job", 2)
     assert run.result() == [[[1], [None, [2]]]]
+
+
+def test_a_replay_that_starts_parallel_steps_in_another_order_warns(app, language):
+    branches = [[step(name, value=name)] for name in "abc"]
+    fan_out = version(v1=[parallel(*branches)], v2=[parallel(*branches[::-1])])
+    run = app.start(fan_out, signal("go")).suspends("go")
+    app.deploy("v2")
+    run.signal("go")
+    assert (run.result()[0], sorted(run.names())) == ([[["c"], ["b"], ["a"]]], list("abc"))
+    reasons = [it["reason"] for it in run.state().get("warnings", [])]
+    assert reasons == ([] if language in PROXIES else ["ORDER_CHANGED"])
 
 
 @pytest.mark.parametrize("native", [False, True])

@@ -6,7 +6,20 @@ import pytest
 
 from language_hosts import build
 from processes import eventually
-from programs import note, op, parallel, race, repeat, scope, signal, sleep, step
+from programs import (
+    catch,
+    note,
+    op,
+    parallel,
+    race,
+    repeat,
+    scope,
+    shielded,
+    signal,
+    sleep,
+    step,
+    tell,
+)
 from script_app import LANGUAGES
 from script_cluster import ScriptCluster
 
@@ -30,6 +43,18 @@ def test_a_race_that_was_lost_during_an_outage_starts_no_step(app):
     assert (run.result()[0]["winner"], run.names()) == ("reject", [])
 
 
+def test_the_loser_of_a_race_does_not_see_a_timer_that_fired_after_the_decision(app):
+    contest = race("r", paid=[signal("paid")], late=[note("expired", sleep("wait", 2000))])
+    run = app.start(contest, signal("go")).waits("r/late/wait")
+    send_without_host(run, ("paid", None))
+    run.until(lambda state: all(it["kind"] != "sleep" for it in state["waiting"]))
+    first_event = run.journal()[1]["event"]
+    app.deploy("v1")
+    run.suspends("go").signal("go")
+    expected = ("paid", False) if first_event == "signal" else ("late", True)
+    assert (run.result()[0]["winner"], bool(run.names("note"))) == expected
+
+
 def test_a_listener_that_reads_the_time_receives_the_signals_before_its_rival(app):
     listener = [repeat("item", 9, signal("item"), op("now", "at"))]
     run = app.start(race("r", listener=listener, main=[signal("end")])).suspends("r/main/end")
@@ -39,6 +64,36 @@ def test_a_listener_that_reads_the_time_receives_the_signals_before_its_rival(ap
     ended = [it["name"] for it in run.journal() if it["event"] == "ended" and "error" not in it]
     assert sum(name.endswith("/at") for name in ended) == 3
     assert run.state()["unread"] == {"item": 1}
+
+
+def test_a_cancelled_listener_first_receives_the_earlier_signals(app):
+    listener = repeat("item", 9, note("got", signal("item")), op("now", "at"))
+    run = app.start(catch(listener), catch(signal("item")), shielded(step("flush")))
+    send_without_host(run.suspends("item-0/item"), ("item", 1), ("item", 2))
+    run.call("cancel")
+    run.signal("item", 3)
+    app.deploy("v1")
+    assert run.failure("cancelled") == "RUN_CANCELLED"
+    assert [it["value"] for it in run.events("note")] == [[1], [2]]
+    assert (run.names(), run.state()["unread"]) == (["flush"], {"item": 1})
+
+
+def test_a_signal_before_a_cancellation_starts_no_effect(app, key):
+    effects = parallel([step("pay")], [tell("tell", f"Ledger/{key}/add")])
+    run = app.start(note("approved", signal("go")), effects).suspends("go")
+    send_without_host(run, ("go", None))
+    run.call("cancel")
+    app.deploy("v1")
+    run.reaches("cancelled")
+    assert (run.names("note"), run.names(), app.ledger(key)) == (["approved"], [], [])
+
+
+def test_a_loop_of_instant_operations_does_not_starve_another_branch(app):
+    spin = [signal("go"), repeat("spin", 5000, op("now", "at"))]
+    run = app.start(race("r", spin=spin, stop=[signal("stop")])).suspends("r/stop/stop")
+    send_without_host(run, ("go", None), ("stop", None))
+    app.deploy("v1")
+    assert run.result()[0]["winner"] == "stop"
 
 
 def test_a_poll_receives_a_signal_of_the_outage(app):

@@ -52,6 +52,13 @@ pub struct HostInfo {
     pub conditional_turns: bool,
 }
 
+impl HostInfo {
+    /// Returns true if the session is that of `callboard proxy`.
+    pub(crate) fn is_proxy(&self) -> bool {
+        self.sdk.starts_with("callboard-proxy ")
+    }
+}
+
 /// A worker's handle to a host session.
 #[derive(Debug)]
 pub struct SessionLink {

@@ -61,6 +61,8 @@ pub struct Context<'a> {
     pub builds: &'a [u32],
     /// The same for the execution's host, or 0 if it has reported neither.
     pub build: u32,
+    /// True if a proxy relays the requests of the execution's host, which can change their order.
+    pub is_proxied: bool,
     /// True if the execution's host has few free credits.
     pub is_crowded: bool,
     /// True if more than one host is connected.

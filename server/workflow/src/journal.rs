@@ -160,9 +160,19 @@ pub struct Entry {
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) before: u64,
     /// True if a limit, a patch or a signal has reached the function in the journal's order. This is false in format 1, and
-    /// for a limit or a patch that new code has added in front of stored operations.
+    /// for a limit or a patch that new code has added in front of stored operations. For a race, true if its losers see an
+    /// error instead of the outcomes that follow the decision.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) ordered: bool,
+    /// How long after its due time a wait has ended, in milliseconds.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) late_ms: i64,
+    /// True if neither a race nor a cancellation stops the operation.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) shielded: bool,
+    /// The step, call or child that the function had requested last, if that one had not ended yet.
+    #[serde(skip_serializing_if = "is_default")]
+    pub follows: String,
     /// The entry of the run's latest error when the operation began.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) after_error: u64,
@@ -178,6 +188,12 @@ impl Entry {
 
     pub(crate) fn has_received_signal(&self) -> bool {
         self.event == Event::Ended && self.kind == Some(Kind::Signal) && self.value.is_some()
+    }
+
+    /// Returns true if a lost race can replace this outcome with an error. A signal or a permit would be lost that way.
+    pub(crate) fn is_replaceable(&self) -> bool {
+        let may_replace = |kind: Kind| kind.is_wait() || kind.has_effect();
+        self.kind.is_some_and(may_replace) && !self.shielded && !self.has_received_signal()
     }
 
     /// Returns the value of [`ON_RETRY`] for a failed child.
@@ -199,6 +215,12 @@ pub(crate) fn is_loser(name: &str, race: &str, winner: &str) -> bool {
 /// Returns the branch of the race that has the operation.
 pub(crate) fn branch_of<'a>(name: &'a str, race: &str) -> Option<&'a str> {
     name.strip_prefix(race)?.strip_prefix('/')?.split('/').next()
+}
+
+/// Returns each scope of an operation that may be a race, with the branch that the operation would be in.
+pub(crate) fn races_of(name: &str) -> impl Iterator<Item = (&str, &str)> {
+    let races = name.match_indices('/').map(|(at, _)| &name[..at]);
+    races.filter_map(|race| Some((race, branch_of(name, race)?)))
 }
 
 /// Names an operation in a message, such as `call "credit" (Wallet/7 add)`.

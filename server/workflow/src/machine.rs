@@ -4,12 +4,14 @@
 //! a message. The caller stores an inbox row for the first case and a timer for the second, in the same commit as the state.
 
 mod attempts;
+mod cancellation;
 mod catch_up;
 mod checkpoints;
 mod commands;
 mod compensation;
 pub(crate) mod custom_status;
 mod deferred;
+mod delivery;
 mod ending;
 pub(crate) mod errors;
 mod execution;
@@ -30,6 +32,7 @@ mod permits;
 mod receiving;
 mod reports;
 mod request;
+mod request_order;
 mod retry;
 pub(crate) mod returned_permits;
 mod routing;

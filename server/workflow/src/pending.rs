@@ -168,6 +168,8 @@ pub struct Pending {
     pub(crate) ordered: bool,
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) after_error: u64,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) follows: String,
 }
 
 impl Pending {
@@ -200,6 +202,8 @@ impl Pending {
             arguments: self.arguments.clone(),
             ordered: self.ordered,
             after_error: self.after_error,
+            shielded: self.shielded && event == Event::Ended,
+            follows: if event == Event::Ended { self.follows.clone() } else { String::new() },
             ..Entry::new(event)
         }
     }

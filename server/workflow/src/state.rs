@@ -304,6 +304,10 @@ impl RunState {
         [waits, retry_at, self.expires_at, self.stragglers.next_due()].into_iter().flatten().min()
     }
 
+    pub(crate) fn has_native_concurrency(&self) -> bool {
+        self.warnings.iter().any(|it| it.reason == "NATIVE_CONCURRENCY")
+    }
+
     pub(crate) fn check_unfinished(&self) -> Result<(), CallError> {
         if !self.status.is_finished() {
             return Ok(());

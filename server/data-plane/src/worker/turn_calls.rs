@@ -79,7 +79,8 @@ pub(super) fn on_workflow_requests(
         prepare_request(executor, slot, &mut request);
         let json = status_as_json(executor, slot, &request);
         executor.step(slot, |actor, env, fx| {
-            actor.on_workflow_request(env, session, Asked { request, rejection, json }, fx);
+            let asked = Asked { rejection, json, ..request.into() };
+            actor.on_workflow_request(env, session, asked, fx);
         });
     }
 }

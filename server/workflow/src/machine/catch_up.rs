@@ -1,7 +1,8 @@
-//! Lets a resumed function receive the events that it has missed, as if it had been running.
+//! Lets a function receive the events that it has missed, as if it had been running.
 //!
-//! After an outage, one branch of a race would otherwise start a step although a deadline in another has long passed. A
-//! branch that only reads the time between two signals would lose its place to that deadline.
+//! The events are outcomes, signals, past deadlines and the run's cancellation. They reach the function one at a time, oldest
+//! first. An *instant* operation takes no time, so it precedes the next event. Steps, calls and children wait for the last
+//! one, or a branch would start a step in a race that it has long lost.
 
 use std::collections::BTreeSet;
 
@@ -14,6 +15,9 @@ use crate::{
     state::RunState,
 };
 
+/// The number of instant operations that may precede one event. A loop of them must not starve the other branches.
+const INSTANT_OPERATIONS_MAX: u32 = 100;
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Phase {
     /// No event has had to wait for another branch so far.
@@ -21,7 +25,34 @@ enum Phase {
     Watching,
     /// The signals before this entry count as missed. A steady flow of later ones must not delay the function forever.
     Before(u64),
-    Done,
+    /// The execution has begun an effect, with which later events compete.
+    Live,
+}
+
+/// When an operation ends that does not have to wait.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Due {
+    Instantly,
+    /// A deadline that has passed, in Unix milliseconds.
+    At(i64),
+}
+
+impl Due {
+    fn of(cx: &Context<'_>, history: &History, request: &WorkflowRequest) -> Option<Self> {
+        let is_instant = match request.request.as_ref()? {
+            Request::Sleep(sleep) if sleep.until_ms != 0 => {
+                return (sleep.until_ms <= cx.now.wall).then_some(Self::At(sleep.until_ms));
+            }
+            Request::Sleep(sleep) => sleep.duration_ms == 0,
+            Request::Signal(wait) => {
+                wait.timeout_ms == Some(0) && history.signals.arrival(&wait.signal).is_none()
+            }
+            Request::Tell(_) => true,
+            Request::Patch(_) => history.is_replayed(),
+            _ => false,
+        };
+        is_instant.then_some(Self::Instantly)
+    }
 }
 
 #[derive(Debug, Default)]
@@ -31,16 +62,10 @@ pub(super) struct CatchUp {
     recent_waits: BTreeSet<String>,
     /// The time of that outcome.
     woken_at: i64,
-    /// The elapsed sleep that may begin, and the outcome before which it belongs, or 0.
+    /// The number of instant operations since the last event.
+    instant_operations: u32,
+    /// The due operation that may begin, and the outcome before which it belongs, or 0.
     admitted: Option<(String, u64)>,
-}
-
-/// Returns the due time of a sleep that ends at once, which is 0 for `now`.
-fn elapsed(cx: &Context<'_>, request: &WorkflowRequest) -> Option<i64> {
-    let Some(Request::Sleep(sleep)) = &request.request else { return None };
-    let has_ended =
-        if sleep.until_ms == 0 { sleep.duration_ms == 0 } else { sleep.until_ms <= cx.now.wall };
-    has_ended.then_some(sleep.until_ms)
 }
 
 impl CatchUp {
@@ -49,17 +74,30 @@ impl CatchUp {
     }
 
     /// Returns true if the operation must not begin yet.
-    pub(super) fn holds(&self, cx: &Context<'_>, request: &WorkflowRequest, kind: Kind) -> bool {
-        let is_admitted = self.admitted.as_ref().is_some_and(|it| it.0 == request.name);
-        self.is_active() && (kind.has_effect() || elapsed(cx, request).is_some() && !is_admitted)
+    pub(super) fn holds(
+        &self,
+        cx: &Context<'_>,
+        history: &History,
+        request: &WorkflowRequest,
+    ) -> bool {
+        if !self.is_active() || self.admitted.as_ref().is_some_and(|it| it.0 == request.name) {
+            return false;
+        }
+        // An old node would not stop a wait that began after the cancellation.
+        let is_unstoppable = cx.has_old_nodes && history.cancellation.is_undelivered();
+        let has_effect = matches!(
+            request.request,
+            Some(Request::Step(_) | Request::Call(_) | Request::Child(_))
+        );
+        has_effect || is_unstoppable || Due::of(cx, history, request).is_some()
     }
 
     /// `requests` counts those that have not begun.
     pub(super) fn observe(&mut self, state: &RunState, history: &History, requests: usize) {
-        if self.phase == Phase::Watching
+        let has_rivals = self.phase == Phase::Watching
             && history.waiters() + requests > 1
-            && has_event(state, history, u64::MAX)
-        {
+            && has_event(state, history, u64::MAX);
+        if has_rivals || history.cancellation.is_undelivered() && !self.is_active() {
             self.phase = Phase::Before(state.entries);
         }
     }
@@ -71,73 +109,99 @@ impl CatchUp {
         history: &History,
         request: &WorkflowRequest,
     ) {
-        if self.phase != Phase::Done && matches!(request.request, Some(Request::Signal(_))) {
+        if matches!(request.request, Some(Request::Signal(_))) {
             self.recent_waits.insert(request.name.clone());
         }
         self.observe(state, history, 1);
-        // The wait with which this sleep races may follow. A fixed deadline also keeps its place after a slow step.
-        let may_race = elapsed(cx, request).is_some_and(|until_ms| match self.phase {
-            Phase::Watching => until_ms != 0 || !history.signals.is_empty(),
-            Phase::Before(_) => false,
-            Phase::Done => until_ms != 0,
-        });
-        if may_race {
+        // The wait with which this operation races may follow.
+        let may_race = match Due::of(cx, history, request) {
+            Some(Due::Instantly) => !history.signals.is_empty() || history.peek().is_some(),
+            Some(Due::At(_)) => true,
+            None => false,
+        };
+        if may_race && !self.is_active() {
             self.phase = Phase::Before(state.entries);
         }
     }
 
-    pub(super) fn on_woken(&mut self, outcome_at: i64) {
+    pub(super) fn on_woken(&mut self, outcome: &Entry) {
         self.recent_waits.clear();
-        self.woken_at = outcome_at;
-    }
-
-    /// Later events have not been missed, but compete with the effect.
-    pub(super) fn on_begun(&mut self, kind: Kind) {
-        if kind.has_effect() && !self.is_active() {
-            self.end(true);
+        self.woken_at = outcome.at;
+        if outcome.before == 0 || outcome.has_received_signal() {
+            self.instant_operations = 0;
         }
     }
 
-    pub(super) fn has_missed_event(&self, state: &RunState, history: &History) -> bool {
-        matches!(self.phase, Phase::Before(entry) if has_event(state, history, entry))
+    pub(super) fn on_begun(&mut self, kind: Kind) {
+        if matches!(kind, Kind::Step | Kind::Call | Kind::Child) && !self.is_active() {
+            self.phase = Phase::Live;
+        }
     }
 
-    pub(super) fn end(&mut self, is_final: bool) {
-        self.phase = if is_final { Phase::Done } else { Phase::Watching };
+    /// Ends the catch-up, unless an event is left that the function can receive. Returns true if it has ended.
+    pub(super) fn try_end(&mut self, state: &RunState, history: &History) -> bool {
+        let has_missed_event = history.cancellation.is_undelivered()
+            || matches!(self.phase, Phase::Before(entry) if has_event(state, history, entry));
+        if !has_missed_event {
+            self.phase = Phase::Watching;
+        }
+        !has_missed_event
     }
 
-    /// Lets the earliest elapsed sleep begin, unless a missed event is older. Returns its name, and whether it comes first.
+    /// Ends the catch-up of a function that has returned, unless its branches must still receive the cancellation.
+    pub(super) fn try_end_after_return(&mut self, history: &History) -> bool {
+        if !history.cancellation.is_undelivered() {
+            self.phase = Phase::Live;
+        }
+        !self.is_active()
+    }
+
+    /// Lets the earliest due operation begin, unless an event is older. Returns its name.
     pub(super) fn admit<'a>(
         &mut self,
         cx: &Context<'_>,
         state: &RunState,
         history: &History,
         requests: impl Iterator<Item = &'a WorkflowRequest>,
-    ) -> Option<(String, bool)> {
+    ) -> Option<String> {
         if history.peek().is_some_and(|(_, next)| is_stopped_wait(next)) {
             return None;
         }
-        let (until_ms, name) =
-            requests.filter_map(|it| Some((elapsed(cx, it)?, &it.name))).min()?;
+        // No effect begins after a cancellation, even if the function has not received it yet.
+        let is_refused = |it: &WorkflowRequest| {
+            history.cancellation.is_undelivered()
+                && !it.shielded
+                && matches!(it.request, Some(Request::Tell(_)))
+        };
+        let candidates = requests.filter(|it| !is_refused(it));
+        let candidates = candidates.filter_map(|it| Some((Due::of(cx, history, it)?, &it.name)));
+        let (due, name) = candidates.min_by_key(|it| it.0)?;
         let mut waits = state.waiting.iter().filter(|it| it.has_signal);
-        let mut is_first = history.order.is_open() && !cx.has_old_nodes;
-        if until_ms == 0 {
-            // A wait that began together with the sleep polls for its signal.
-            is_first &=
-                !waits.any(|it| self.recent_waits.contains(&it.name) && it.since >= self.woken_at);
-        } else {
-            let signals = waits.filter_map(|it| history.signals.arrived_at(&it.target));
-            if signals.chain(history.peek().map(|(_, it)| it.at)).any(|at| at <= until_ms) {
-                return None;
+        let is_first = match due {
+            Due::Instantly if self.instant_operations >= INSTANT_OPERATIONS_MAX => return None,
+            // A wait that began together with the operation polls for its signal.
+            Due::Instantly => {
+                self.instant_operations += 1;
+                !waits.any(|it| self.recent_waits.contains(&it.name) && it.since >= self.woken_at)
             }
-        }
+            Due::At(deadline) => {
+                let signals = waits.filter_map(|it| history.signals.arrived_at(&it.target));
+                let outcome = history.peek().map(|(_, it)| it.at.saturating_sub(it.late_ms));
+                let mut events =
+                    signals.chain(outcome).chain(history.cancellation.undelivered_at());
+                if events.any(|at| at <= deadline) {
+                    return None;
+                }
+                true
+            }
+        };
         // A replay must keep this place too, even if no outcome follows it yet.
-        let before = if is_first { history.position() } else { 0 };
-        self.admitted = Some((name.clone(), before));
-        Some((name.clone(), is_first))
+        let is_placed = is_first && history.order.is_open() && !cx.has_old_nodes;
+        self.admitted = Some((name.clone(), if is_placed { history.position() } else { 0 }));
+        Some(name.clone())
     }
 
-    /// Gives the entry of the admitted sleep its place.
+    /// Gives the entry of the admitted operation its place.
     pub(super) fn place(&mut self, entries: &mut [Entry]) {
         let Some((name, before)) = &self.admitted else { return };
         let is_own = |it: &&mut Entry| it.event == Event::Ended && it.name == *name && !it.refused;
@@ -146,6 +210,17 @@ impl CatchUp {
             self.admitted = None;
         }
     }
+}
+
+/// Lets the new entries of stopped operations precede the events that the function has not received. They are its own doing.
+pub(super) fn place_stops(cx: &mut Context<'_>, history: &History) {
+    let before = history.position();
+    let has_events = history.order.first_unreleased().is_some() || !history.signals.is_empty();
+    if !has_events || !history.order.may_precede(before) || cx.has_old_nodes {
+        return;
+    }
+    let stops = cx.changes.entries.iter_mut().filter(|it| it.event == Event::Ended && it.abandoned);
+    stops.for_each(|entry| entry.before = before);
 }
 
 /// Returns true if the function can receive an outcome, or a signal that arrived before the entry `limit`.

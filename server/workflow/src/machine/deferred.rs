@@ -18,11 +18,13 @@ pub struct Asked {
     pub rejection: Option<Box<CallError>>,
     /// The JSON form of a custom status that is a protobuf message.
     pub json: Option<String>,
+    /// See [`Entry::follows`](crate::Entry::follows). The state machine sets it.
+    pub follows: String,
 }
 
 impl From<WorkflowRequest> for Asked {
     fn from(request: WorkflowRequest) -> Self {
-        Self { request, rejection: None, json: None }
+        Self { request, rejection: None, json: None, follows: String::new() }
     }
 }
 

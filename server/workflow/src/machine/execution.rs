@@ -8,11 +8,11 @@ use callboard_proto::host::v1::{
 use callboard_types::Tick;
 
 use super::{
-    catch_up::CatchUp,
-    commands,
+    catch_up, commands,
     compensation::{self, Compensation},
     custom_status::CustomStatus,
     deferred::{Asked, Deferred},
+    delivery::{Delivery, Scope},
     ending::End,
     foreign,
     history::History,
@@ -20,10 +20,10 @@ use super::{
     idle::{self, Divergence},
     last_request::{LastRequest, warn_of_clean_up},
     lifecycle, matching, own_permits,
-    pacing::Pacing,
     permits::{self, ExpectedReleases, HoldAndWait},
     reports,
     request::{self, has_capacity, identify, is_journal_full},
+    request_order::RequestOrder,
     routing::{Route, route},
     starter::Starter,
     stuck::{self, KeptRequest},
@@ -54,12 +54,10 @@ pub(super) struct Execution {
     pub(super) has_progressed: bool,
     pub(super) starter: Starter,
     pub(super) status: CustomStatus,
-    /// True once the function has ended, so that it receives no more signals.
-    has_returned: bool,
     /// The number of operations that have ended during this execution.
     new_outcomes: u32,
-    pacing: Pacing,
-    catch_up: CatchUp,
+    delivery: Delivery,
+    request_order: RequestOrder,
     deferred: Deferred,
     tentative: Tentative,
     compensation: Compensation,
@@ -108,7 +106,7 @@ impl Execution {
         self.may_start(cx, state)
             && self.history.accepts_any_name()
             && self.tentative.is_empty()
-            && !self.catch_up.is_active()
+            && !self.delivery.catch_up.is_active()
             && self.starter.unclaimed.is_empty()
             && self.history.signals.is_empty()
             && !cx.always_replays
@@ -187,15 +185,17 @@ impl Execution {
                 self.block(Blocked::by_exception(Failure::from(error).with_trace(stack_trace)));
             }
             Some(Request::Finish(_) | Request::Restart(_)) => {
-                self.has_returned = true;
+                self.delivery.has_returned = true;
                 self.last_request =
                     Some(LastRequest { request: asked.request, received_at: cx.now.tick });
             }
             _ if self.kept_request.has_name(name) => self.compensation.wait(index, false),
             _ => {
                 self.host.on_operation();
-                self.catch_up.on_request(cx, state, &self.history, &asked.request);
-                self.on_operation(cx, state, asked);
+                self.delivery.catch_up.on_request(cx, state, &self.history, &asked.request);
+                let follows =
+                    self.request_order.on_request(cx, state, &self.history, &asked.request);
+                self.on_operation(cx, state, Asked { follows, ..asked });
             }
         }
         if self.deferred.is_full() {
@@ -228,8 +228,8 @@ impl Execution {
             self.confirm(cx, state);
         }
         let known = (&self.history, &self.starter.unclaimed);
-        let is_held = self.catch_up.holds(cx, request, kind);
-        match route(state, known, request, kind, self.may_start(cx, state) && !is_held) {
+        let is_held = self.delivery.catch_up.holds(cx, &self.history, request);
+        match route(state, known, request, kind, (self.may_start(cx, state), is_held)) {
             Route::Replay { was_refused } => {
                 if was_refused {
                     self.compensation.count_refusal();
@@ -265,6 +265,7 @@ impl Execution {
                 return self.host.refuse(cx, request, stop);
             }
             cx.record(request::refusal(request, stop));
+            catch_up::place_stops(cx, &self.history);
             self.sync(cx, state);
             self.history.wait(&request.name, request.index);
         } else if !self.may_start(cx, state) {
@@ -298,7 +299,8 @@ impl Execution {
                 Ok(pending) => pending,
                 Err(blocked) => return self.block(blocked),
             };
-        self.catch_up.on_begun(pending.kind);
+        self.delivery.catch_up.on_begun(pending.kind);
+        pending.follows.clone_from(&asked.follows);
         pending.after_error = self.history.errors.latest();
         // Before a forced retry, the function may have removed the step's partial work.
         pending.checkpoint = self.history.checkpoints.of(&pending).filter(|_| !state.forced);
@@ -323,6 +325,7 @@ impl Execution {
             return false;
         }
         let races = self.tentative.confirm(cx, state, &self.history);
+        catch_up::place_stops(cx, &self.history);
         self.sync(cx, state);
         races.iter().for_each(|race| self.history.mark_delivered(race));
         true
@@ -330,7 +333,7 @@ impl Execution {
 
     /// Appends the new entries to the journal and to the history.
     pub(super) fn sync(&mut self, cx: &mut Context<'_>, state: &mut RunState) {
-        self.catch_up.place(&mut cx.changes.entries);
+        self.delivery.catch_up.place(&mut cx.changes.entries);
         for entry in lifecycle::append(cx, state) {
             if entry.event == Event::Ended {
                 self.starter.remove(&entry.name);
@@ -380,6 +383,7 @@ impl Execution {
             self.deferred.first().is_some()
                 || self.last_request.is_some()
                 || !self.tentative.is_empty()
+                || self.history.cancellation.is_undelivered()
                 || self.starter.next(state).is_some()
                 || state.waiting.iter().any(|it| it.has_signal)
         };
@@ -389,19 +393,12 @@ impl Execution {
 
     fn advance_once(&mut self, cx: &mut Context<'_>, state: &mut RunState) -> bool {
         self.kept_request.keep_if_due(state, &mut self.history, &mut self.compensation);
-        let receiver = waits::next_receiver(&mut state.waiting, &self.history.signals);
-        let receiver = receiver.filter(|_| !self.has_returned);
-        self.catch_up.observe(state, &self.history, self.deferred.len());
-        let is_held = !self.has_returned
-            && self.pacing.may_signal_precede(&self.history, receiver.map(|it| it.arrival))
-            || self.pacing.may_race_precede(&self.history)
-            || self.host.is_prompt()
-                && (self.pacing.may_patch_precede(&self.history)
-                    || self.catch_up.is_active() && self.pacing.may_sleep_precede(&self.history));
+        let undecided = (&self.tentative, self.deferred.len());
+        let next = self.delivery.next(state, &self.history, &self.host, undecided);
         if self.end.is_none() && self.tentative.has_releases() && self.host.await_reaction(cx) {
             self.tentative.confirm_releases(cx, state, &self.history);
         }
-        if !is_held && self.release(cx) {
+        if !next.is_held && self.delivery.release(cx, &mut self.history, &mut self.host) {
             return true;
         }
         if self.history.take_decisions() {
@@ -422,21 +419,13 @@ impl Execution {
         if self.may_start(cx, state) && self.start_next(cx, state) {
             return true;
         }
-        // The rest depends on which operations the function has requested or cancelled so far.
-        let is_open = self.may_start(cx, state) && self.history.order.is_open();
-        let next = self.history.position();
-        let receiver = receiver.filter(|it| is_open && it.arrival < next);
-        let skippable = self.history.order.skippable();
-        if !(is_held || receiver.is_some() || skippable.is_some()) || !self.host.await_reaction(cx)
-        {
-            return false;
-        }
-        match (receiver, skippable) {
-            (_, Some(rank)) => self.history.pass(rank),
-            (Some(receiver), _) => receiver.receive(cx, state, &self.history),
-            (None, None) => return self.release(cx),
-        }
-        true
+        let scope = match self.may_start(cx, state) {
+            true => Scope::All,
+            false if self.is_dry_run || !self.is_past_journal(state) => Scope::Replay,
+            false => Scope::Ending,
+        };
+        let parts = (&mut self.history, &mut self.host);
+        self.delivery.deliver_after_reaction(cx, state, parts, (next, scope))
     }
 
     /// Takes one step beyond the journal. Returns false if none is due.
@@ -454,14 +443,14 @@ impl Execution {
             self.tentative.add_winner(request.name, winner, self.history.position(), cx.now.tick);
         } else if has_continued && self.confirm(cx, state) {
             self.has_progressed = true;
-        } else if self.catch_up.is_active() {
+        } else if self.delivery.catch_up.is_active() {
             return self.catch_up(cx, state);
         } else if let Some(last) = &self.last_request
             && last.end_overdue_loser(cx, state, &self.history)
         {
             self.has_progressed = true;
         } else if let Some(last) = self.last_request.take_if(|last| {
-            !last.awaits_clean_up(cx, state, (&self.history, &mut self.host, &self.pacing))
+            !last.awaits_clean_up(cx, state, (&self.history, &mut self.host, &self.delivery.pacing))
         }) {
             self.on_settled(cx, state);
             self.end =
@@ -485,36 +474,32 @@ impl Execution {
 
     /// Begins the waits that may receive a missed event, and then all other operations. Returns false if none is due.
     fn catch_up(&mut self, cx: &mut Context<'_>, state: &mut RunState) -> bool {
+        let Delivery { catch_up, has_returned, .. } = &mut self.delivery;
+        let history = &self.history;
         let has_room = has_capacity(state);
-        let may_begin = |it: &_| has_room && !self.catch_up.holds(cx, it, Kind::Sleep);
+        let may_begin = |it: &_| has_room && !catch_up.holds(cx, history, it);
         if let Some(wait) = self.deferred.take_wait(&self.tentative, may_begin) {
             self.on_operation(cx, state, wait);
-        } else if !self.has_returned && self.host.may_react(cx) {
-            return false;
-        } else if has_room
-            && !self.has_returned
-            && let Some((name, is_first)) =
-                self.catch_up.admit(cx, state, &self.history, self.deferred.open(&self.tentative))
-        {
-            let sleep = self.deferred.remove(|it| it.name == name);
-            sleep.into_iter().for_each(|sleep| self.on_operation(cx, state, sleep));
-            if is_first {
-                self.release(cx);
-            }
-        } else if self.has_returned || !self.catch_up.has_missed_event(state, &self.history) {
-            self.catch_up.end(self.has_returned);
-            self.deferred.take_all().for_each(|asked| self.on_operation(cx, state, asked));
-        } else {
-            return false;
+            return true;
         }
-        true
-    }
-
-    /// Sends the next outcome to the function. Returns false if there is none.
-    fn release(&mut self, cx: &mut Context<'_>) -> bool {
-        let Some((_, next)) = self.history.peek() else { return false };
-        self.catch_up.on_woken(next.at);
-        self.pacing.release(cx, &mut self.history, &mut self.host)
+        let has_ended = if *has_returned {
+            catch_up.try_end_after_return(history)
+        } else if self.host.may_react(cx) {
+            false
+        } else if has_room
+            && let Some(name) =
+                catch_up.admit(cx, state, history, self.deferred.open(&self.tentative))
+            && let Some(due) = self.deferred.remove(|it| it.name == name)
+        {
+            self.on_operation(cx, state, due);
+            return true;
+        } else {
+            catch_up.try_end(state, history)
+        };
+        if has_ended {
+            self.deferred.take_all().for_each(|asked| self.on_operation(cx, state, asked));
+        }
+        has_ended
     }
 
     /// Decides about an execution that runs no step.

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
+    cancellation::Cancellation,
     checkpoints::Checkpoints,
     errors::Errors,
     order::{Order, Rank},
@@ -14,7 +15,7 @@ use super::{
     voided,
 };
 use crate::{
-    journal::{Entry, Event, Kind, REPLACES_CHILD, UNDO_PREFIX, label},
+    journal::{Entry, Event, Kind, REPLACES_CHILD, UNDO_PREFIX, is_loser, label, races_of},
     pending::{Pending, Stop},
     value::{Metadata, Value},
 };
@@ -26,6 +27,8 @@ pub(super) struct Known {
     pub(super) target: String,
     /// The fingerprint of a step's arguments.
     pub(super) arguments: String,
+    /// See [`Entry::follows`].
+    pub(super) follows: String,
     /// True once this execution has requested the operation.
     pub(super) is_requested: bool,
     pub(super) is_refused: bool,
@@ -40,7 +43,7 @@ pub(super) struct Known {
     /// The time of that outcome.
     pub(super) ended_at: i64,
     /// The operation's place in a race: its last entry, or the arrival of the signal that it has received. It is 0 for
-    /// the entries that an inner race adds when it is decided, and for a sleep that precedes missed events.
+    /// the entries that an inner race adds when it is decided, and for an operation that precedes missed events.
     occurred: u64,
     /// The entry with which it ended, until it is released.
     outcome: Option<Box<Entry>>,
@@ -59,6 +62,7 @@ pub(super) struct History {
     pub(super) order: Order,
     pub(super) undo: UndoStack,
     pub(super) errors: Errors,
+    pub(super) cancellation: Cancellation,
     /// The JSON arguments of the calls and children that the code has not requested yet.
     pub(super) sent: BTreeMap<String, Value>,
     /// The run of which this one is a fork, and the number of copied entries.
@@ -78,7 +82,6 @@ pub(super) struct History {
     new_patches: BTreeMap<Rank, String>,
     /// Those that the replay has passed, and that the code has not requested since.
     passed_patches: BTreeSet<String>,
-    cancelled_at: Option<Rank>,
     failing_at: Option<Rank>,
     /// The entries of the decisions that the replay has not reached: races, a cancellation and a failure.
     decisions: BTreeSet<Rank>,
@@ -131,8 +134,8 @@ impl History {
             Event::Ended => self.on_ended(number, entry),
             Event::EndedLate => self.undo.on_ended_late(number, entry),
             Event::Cancelled => {
-                self.cancelled_at = Some(rank);
-                self.decide(rank);
+                self.cancellation = Cancellation::Undelivered(rank, entry.at);
+                self.order.add(rank, true);
             }
             Event::Failing => {
                 self.failing_at = Some(rank);
@@ -165,6 +168,9 @@ impl History {
             self.signals.on_race(&entry.name, &entry.target);
             self.races.insert(entry.name.clone(), (entry.target.clone(), rank));
             self.decide(rank);
+            if entry.ordered {
+                self.abandon_late_outcomes(&entry, rank);
+            }
         } else if entry.kind == Some(Kind::Patch) {
             let is_new = entry.value == Some(Value::json(&true));
             self.patches.insert(entry.name.clone(), is_new);
@@ -176,11 +182,11 @@ impl History {
         let known = self.known.get_mut(&entry.name).expect("the operation was just added");
         known.ended = Some(rank);
         known.ended_at = entry.at;
-        let is_placed_sleep = known.kind == Kind::Sleep && entry.before > 0;
-        let takes_no_time = is_race || entry.abandoned || is_placed_sleep;
+        let is_placed = arrival.is_none() && entry.before > 0;
+        let takes_no_time = is_race || entry.abandoned || is_placed;
         known.occurred = if takes_no_time { 0 } else { arrival.unwrap_or(number) };
         let is_grant = known.kind == Kind::Limit && entry.error.is_none();
-        if arrival.is_some() || is_placed_sleep || !known.is_required && !is_grant {
+        if arrival.is_some() || is_placed || !known.is_required && !is_grant {
             self.order.fix(rank);
         }
         // A replay does not request the compensations that have ended.
@@ -191,6 +197,18 @@ impl History {
             self.order.add_waiter(rank, &entry.name);
         }
         known.outcome = Some(Box::new(entry));
+    }
+
+    /// A prompt decision would have stopped these operations of the race's losers, which have ended in the meantime.
+    fn abandon_late_outcomes(&mut self, race: &Entry, decided: Rank) {
+        let prefix = format!("{}/", race.name);
+        let known = self.known.range_mut(prefix.clone()..);
+        for (name, known) in known.take_while(|(name, _)| name.starts_with(&prefix)) {
+            let is_late = known.ended > Some(decided) && is_loser(name, &race.name, &race.target);
+            if let Some(outcome) = known.outcome.as_mut().filter(|_| is_late) {
+                outcome.abandoned |= outcome.is_replaceable();
+            }
+        }
     }
 
     /// Adds an operation in progress. Returns false if the journal already has its outcome.
@@ -219,6 +237,7 @@ impl History {
             kind,
             target: entry.target.clone(),
             arguments: entry.arguments.clone(),
+            follows: entry.follows.clone(),
             is_requested: false,
             is_refused: entry.refused,
             lacks_undo: !entry.undo && entry.error.is_none(),
@@ -241,6 +260,16 @@ impl History {
     /// Returns true if this execution has requested the operation.
     pub(super) fn is_requested(&self, name: &str) -> bool {
         self.get(name).is_some_and(|known| known.is_requested)
+    }
+
+    /// Returns true if the code must request this stored operation, and has not done so.
+    pub(super) fn is_missing(&self, name: &str) -> bool {
+        self.get(name).is_some_and(|known| known.is_required && !known.is_requested)
+    }
+
+    /// Returns true if the function has received the operation's outcome.
+    pub(super) fn is_delivered(&self, name: &str) -> bool {
+        self.get(name).is_some_and(|known| known.ended.is_some() && known.outcome.is_none())
     }
 
     /// Returns true if the journal has the permit of this limit, and the function has not received it yet.
@@ -322,6 +351,19 @@ impl History {
         self.decisions.len() < before
     }
 
+    /// Returns true if the cancellation is the next event.
+    pub(super) fn has_reached_cancellation(&self) -> bool {
+        matches!(self.cancellation, Cancellation::Undelivered(rank, _) if self.order.has_reached(rank))
+    }
+
+    pub(super) fn deliver_cancellation(&mut self) {
+        if let Cancellation::Undelivered(rank, _) = self.cancellation {
+            self.cancellation = Cancellation::Delivered;
+            self.order.remove(rank);
+            self.decide(rank);
+        }
+    }
+
     /// Returns true if the code has requested every required operation.
     pub(super) fn is_replayed(&self) -> bool {
         self.unrequested.1 == 0
@@ -329,7 +371,7 @@ impl History {
 
     /// Returns true if every name that the host has not used is a new operation, with no refusal and no checkpoint.
     pub(super) fn accepts_any_name(&self) -> bool {
-        let is_closed = self.cancelled_at.or(self.failing_at).is_some();
+        let is_closed = self.cancellation != Cancellation::None || self.failing_at.is_some();
         self.unrequested.0 == 0
             && self.races.is_empty()
             && self.checkpoints.is_empty()
@@ -346,30 +388,31 @@ impl History {
 
     /// Returns the reason why a new operation must not begin.
     pub(super) fn refusal(&self, name: &str, is_shielded: bool) -> Option<Stop> {
-        self.refusal_by(name, is_shielded, |rank| {
+        let is_cancelled = !is_shielded && self.cancellation == Cancellation::Delivered;
+        self.refusal_by(name, (is_shielded, is_cancelled), |rank| {
             self.is_replayed() || self.order.has_reached(rank)
         })
     }
 
     /// Returns true if the operation is refused once the replay is complete.
     pub(super) fn will_refuse(&self, name: &str, is_shielded: bool) -> bool {
-        self.refusal_by(name, is_shielded, |_| true).is_some()
+        let is_cancelled = !is_shielded && self.cancellation != Cancellation::None;
+        self.refusal_by(name, (is_shielded, is_cancelled), |_| true).is_some()
     }
 
     fn refusal_by(
         &self,
         name: &str,
-        is_shielded: bool,
+        (is_shielded, is_cancelled): (bool, bool),
         counts: impl Fn(Rank) -> bool,
     ) -> Option<Stop> {
-        let applies = |rank: Option<Rank>| rank.is_some_and(&counts);
         if name.starts_with(UNDO_PREFIX) {
             None
-        } else if !is_shielded && applies(self.cancelled_at) {
+        } else if is_cancelled {
             Some(Stop::Cancelled)
         } else {
             let is_loser = !is_shielded && self.has_lost(name, 0, &counts);
-            (is_loser || applies(self.failing_at)).then_some(Stop::Abandoned)
+            (is_loser || self.failing_at.is_some_and(counts)).then_some(Stop::Abandoned)
         }
     }
 
@@ -380,10 +423,8 @@ impl History {
 
     /// Returns true if the operation is in a losing branch of a race whose name is longer than `outer_bytes`.
     fn has_lost(&self, name: &str, outer_bytes: usize, counts: impl Fn(Rank) -> bool) -> bool {
-        name.match_indices('/').filter(|(at, _)| *at > outer_bytes).any(|(at, _)| {
-            self.races.get(&name[..at]).is_some_and(|(winner, rank)| {
-                name[at + 1..].split('/').next() != Some(winner) && counts(*rank)
-            })
+        races_of(name).filter(|(race, _)| race.len() > outer_bytes).any(|(race, branch)| {
+            self.races.get(race).is_some_and(|(winner, rank)| branch != winner && counts(*rank))
         })
     }
 

@@ -52,8 +52,7 @@ impl Divergence {
         problem: Box<Blocked>,
         (history, host, deferred): (&mut History, &mut HostLink, &mut Deferred),
     ) -> Option<End> {
-        let has_threads = state.has_slow_threads
-            || state.warnings.iter().any(|it| it.reason == "NATIVE_CONCURRENCY");
+        let has_threads = state.has_slow_threads || state.has_native_concurrency();
         if host.silent_ms(cx.now.tick) < if has_threads { THREAD_STALL_MS } else { STALL_MS } {
             return None;
         }

@@ -219,10 +219,15 @@ pub(super) fn is_termination(entry: &Entry) -> bool {
 /// Cancels an unfinished run. A run that is already compensating keeps its error.
 pub(super) fn cancel(cx: &mut Context<'_>, state: &mut RunState, entry: Entry) {
     if state.error.is_none() {
+        end_due_waits(cx, state);
         state.cancelled = true;
         state.error.clone_from(&entry.error);
         cx.record(entry);
-        state.waiting.stop(cx, Stop::Cancelled, |it| !it.shielded);
+        // The next execution gives a wait its signal, or stops it.
+        let keeps_waits = !cx.has_old_nodes;
+        state
+            .waiting
+            .stop(cx, Stop::Cancelled, |it| !(it.shielded || it.has_signal && keeps_waits));
     }
     state.unblock();
     wake(cx, state);

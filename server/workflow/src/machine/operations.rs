@@ -242,6 +242,8 @@ impl Operations {
                 ask_peer(cx, pending);
             } else {
                 self.end(cx, at, Outcome::Empty);
+                let entry = cx.changes.entries.last_mut().expect("the wait has just ended");
+                entry.late_ms = entry.at.saturating_sub(due);
             }
         }
         has_changed

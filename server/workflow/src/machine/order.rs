@@ -83,6 +83,11 @@ impl Order {
         self.first_unreleased().is_none_or(|rank| rank > self.fixed)
     }
 
+    /// Returns true if a new outcome may be placed before this entry, after those that are already placed there.
+    pub(super) fn may_precede(&self, entry: u64) -> bool {
+        Rank(entry, u64::MAX) > self.fixed
+    }
+
     pub(super) fn first_unreleased(&self) -> Option<Rank> {
         self.unreleased.keys().next().copied()
     }

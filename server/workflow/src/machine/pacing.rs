@@ -53,10 +53,9 @@ impl Pacing {
         next.is_some_and(|(_, next)| next.since < self.ended_at || history.waiters() > 1)
     }
 
-    /// Returns true if the branch that a wait has woken may request a sleep that was due before the next outcome.
-    pub(super) fn may_sleep_precede(&self, history: &History) -> bool {
-        self.follows_wait
-            && history.is_replayed()
+    /// Returns true if the function may request an operation that was due before the next outcome.
+    pub(super) fn may_due_operation_precede(history: &History) -> bool {
+        history.is_replayed()
             && history.order.is_open()
             && history.peek().is_some_and(|(_, next)| !is_stopped_wait(next))
     }

@@ -103,6 +103,7 @@ impl Tentative {
                 name: race.clone(),
                 target: winner.clone(),
                 before: *before,
+                ordered: !cx.has_old_nodes,
                 ..entry
             });
             state

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::errors::has_effect;
-use crate::journal::{Entry, Event, Kind};
+use crate::journal::{Entry, Event, Kind, races_of};
 
 /// Returns the numbers of those entries. Also marks the operations that the function need not request again, because it may
 /// take another path.
@@ -61,11 +61,8 @@ fn add_lost_permits(entries: &[Entry], voided: &mut BTreeSet<u64>) {
             winners.insert(name, entry.target.as_str());
         } else if entry.kind == Some(Kind::Limit) {
             let is_repeated = !limits.insert(name);
-            let has_lost_race = name.match_indices('/').any(|(at, _)| {
-                winners
-                    .get(&name[..at])
-                    .is_some_and(|it| name[at + 1..].split('/').next() != Some(it))
-            });
+            let has_lost_race = races_of(name)
+                .any(|(race, branch)| winners.get(race).is_some_and(|winner| branch != *winner));
             let needs_no_permit = has_lost_race || entry.ordered && entry.error.is_some();
             voided
                 .extend((has_lost_permits && (is_repeated || !needs_no_permit)).then_some(number));

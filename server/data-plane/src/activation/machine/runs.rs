@@ -62,6 +62,7 @@ pub(super) fn context<'a>(env: Env<'a>, actor: &WorkflowActor) -> Context<'a> {
         always_replays: env.settings.always_replays,
         builds: &env.settings.builds,
         build: host.map_or(0, |host| host.info.build),
+        is_proxied: host.is_some_and(|host| host.info.is_proxy()),
         is_crowded: host.is_some_and(|host| host.in_flight() * 4 >= host.credits() * 3),
         has_other_hosts: env.other_hosts,
         changes: Changes::default(),

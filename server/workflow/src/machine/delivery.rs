@@ -1,0 +1,108 @@
+//! Hands a function its next event: an outcome, a signal or the run's cancellation.
+
+use super::{
+    catch_up::CatchUp,
+    history::History,
+    host::HostLink,
+    pacing::Pacing,
+    tentative::Tentative,
+    waits::{self, Receiver},
+};
+use crate::{context::Context, pending::Stop, state::RunState};
+
+/// What may reach the function next.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Next {
+    receiver: Option<Receiver>,
+    /// True if the next outcome must wait until the function has reacted to the last one.
+    pub(super) is_held: bool,
+    /// True if it must also wait until the race that it has lost is stored, because that can replace it.
+    awaits_decision: bool,
+}
+
+/// The events that an execution may add to the journal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Scope {
+    /// None, because it only replays.
+    Replay,
+    All,
+    /// None, because a later execution receives them.
+    Ending,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Delivery {
+    pub(super) pacing: Pacing,
+    pub(super) catch_up: CatchUp,
+    /// True once the function has ended, so that it receives no more signals.
+    pub(super) has_returned: bool,
+}
+
+impl Delivery {
+    /// `requests` counts those that have not begun.
+    pub(super) fn next(
+        &mut self,
+        state: &mut RunState,
+        history: &History,
+        host: &HostLink,
+        (tentative, requests): (&Tentative, usize),
+    ) -> Next {
+        let receiver = waits::next_receiver(&mut state.waiting, &history.signals);
+        let receiver = receiver.filter(|_| !self.has_returned);
+        self.catch_up.observe(state, history, requests);
+        let pacing = &self.pacing;
+        let awaits_decision = history.peek().is_some_and(|(_, it)| tentative.has_lost(&it.name));
+        let is_held = awaits_decision
+            || !self.has_returned
+                && pacing.may_signal_precede(history, receiver.map(|it| it.arrival))
+            || pacing.may_race_precede(history)
+            || host.is_prompt()
+                && (pacing.may_patch_precede(history)
+                    || self.catch_up.is_active() && Pacing::may_due_operation_precede(history));
+        Next { receiver, is_held, awaits_decision }
+    }
+
+    /// Sends the next outcome to the function. Returns false if there is none.
+    pub(super) fn release(
+        &mut self,
+        cx: &mut Context<'_>,
+        history: &mut History,
+        host: &mut HostLink,
+    ) -> bool {
+        let Some((_, outcome)) = history.peek() else { return false };
+        self.catch_up.on_woken(outcome);
+        self.pacing.release(cx, history, host)
+    }
+
+    /// Delivers an event that depends on which operations the function has requested or cancelled so far. Returns false if
+    /// there is none, or if the function has yet to react to the last one.
+    pub(super) fn deliver_after_reaction(
+        &mut self,
+        cx: &mut Context<'_>,
+        state: &mut RunState,
+        (history, host): (&mut History, &mut HostLink),
+        (next, scope): (Next, Scope),
+    ) -> bool {
+        let is_open = scope == Scope::All && history.order.is_open();
+        let receiver = next.receiver.filter(|it| is_open && it.arrival < history.position());
+        if history.has_reached_cancellation() && receiver.is_none() {
+            if scope == Scope::Ending || host.may_react(cx) {
+                return false;
+            }
+            history.deliver_cancellation();
+            state.waiting.stop(cx, Stop::Cancelled, |it| !it.shielded);
+            return true;
+        }
+        let skippable = history.order.skippable();
+        if !(next.is_held || receiver.is_some() || skippable.is_some()) || !host.await_reaction(cx)
+        {
+            return false;
+        }
+        match (receiver, skippable) {
+            (_, Some(rank)) => history.pass(rank),
+            (Some(receiver), _) => receiver.receive(cx, state, history),
+            (None, None) => return !next.awaits_decision && self.release(cx, history, host),
+        }
+        true
+    }
+}
