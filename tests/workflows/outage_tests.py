@@ -151,6 +151,18 @@ def test_the_earliest_of_several_past_deadlines_wins(app):
     assert app.start(race("r", **deadlines)).result()[0]["winner"] == "b"
 
 
+def test_a_patch_keeps_its_answer_while_other_branches_catch_up(tmp_path):
+    patch = op("patched", "fix", new=[], old=[step("old")])
+    branches = parallel([signal("poll", timeout_ms=0)], [patch], [sleep("short", 1)])
+    with ScriptCluster(tmp_path) as cluster:
+        client = cluster.start(WORKFLOWS__ALWAYS_REPLAY="true")
+        cluster.script_host("python")
+        client.send("/Script/new/start", [signal("go"), branches])
+        client.send("/Script/new/signal.unread", 1)
+        client.send("/Script/new/signal.go", 1)
+        assert client.call("Script/new/result")[1] == [["timeout"], [[]], [None]]
+
+
 def test_a_late_signal_also_loses_in_a_replay(tmp_path, language):
     contest = race("r", bid=[signal("bid")], end=[op("sleep", "end", until_ms=1)])
     build([language])

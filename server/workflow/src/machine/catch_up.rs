@@ -12,6 +12,7 @@ use super::{history::History, pacing::is_stopped_wait};
 use crate::{
     context::Context,
     journal::{Entry, Event, Kind},
+    pending::Pending,
     state::RunState,
 };
 
@@ -132,9 +133,14 @@ impl CatchUp {
         }
     }
 
-    pub(super) fn on_begun(&mut self, kind: Kind) {
-        if matches!(kind, Kind::Step | Kind::Call | Kind::Child) && !self.is_active() {
-            self.phase = Phase::Live;
+    pub(super) fn on_begun(&mut self, cx: &Context<'_>, history: &History, pending: &Pending) {
+        match pending.kind {
+            Kind::Step | Kind::Call | Kind::Child if !self.is_active() => self.phase = Phase::Live,
+            // A patch is never held.
+            Kind::Patch if history.is_replayed() => {
+                self.admitted = next_place(cx, history).map(|at| (pending.name.clone(), at));
+            }
+            _ => {}
         }
     }
 
@@ -214,13 +220,16 @@ impl CatchUp {
 
 /// Lets the new entries of stopped operations precede the events that the function has not received. They are its own doing.
 pub(super) fn place_stops(cx: &mut Context<'_>, history: &History) {
-    let before = history.position();
-    let has_events = history.order.first_unreleased().is_some() || !history.signals.is_empty();
-    if !has_events || !history.order.may_precede(before) || cx.has_old_nodes {
-        return;
-    }
+    let Some(before) = next_place(cx, history) else { return };
     let stops = cx.changes.entries.iter_mut().filter(|it| it.event == Event::Ended && it.abandoned);
     stops.for_each(|entry| entry.before = before);
+}
+
+/// Returns the value for [`Entry::before`] that lets a new outcome precede the events which the function has not received.
+fn next_place(cx: &Context<'_>, history: &History) -> Option<u64> {
+    let before = history.position();
+    let has_events = history.order.first_unreleased().is_some() || !history.signals.is_empty();
+    (has_events && history.order.may_precede(before) && !cx.has_old_nodes).then_some(before)
 }
 
 /// Returns true if the function can receive an outcome, or a signal that arrived before the entry `limit`.

@@ -229,7 +229,7 @@ impl Execution {
         }
         let known = (&self.history, &self.starter.unclaimed);
         let is_held = self.delivery.catch_up.holds(cx, &self.history, request);
-        match route(state, known, request, kind, (self.may_start(cx, state), is_held)) {
+        match route(state, known, request, kind, self.may_start(cx, state) && !is_held) {
             Route::Replay { was_refused } => {
                 if was_refused {
                     self.compensation.count_refusal();
@@ -299,7 +299,7 @@ impl Execution {
                 Ok(pending) => pending,
                 Err(blocked) => return self.block(blocked),
             };
-        self.delivery.catch_up.on_begun(pending.kind);
+        self.delivery.catch_up.on_begun(cx, &self.history, &pending);
         pending.follows.clone_from(&asked.follows);
         pending.after_error = self.history.errors.latest();
         // Before a forced retry, the function may have removed the step's partial work.

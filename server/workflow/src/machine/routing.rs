@@ -31,14 +31,13 @@ pub(super) enum Route {
     Block(Box<Blocked>),
 }
 
-/// `may_start` is true if the execution may begin operations that have an effect, and `is_held` if this one must wait for
-/// missed events.
+/// `may_start` is true if the execution may begin operations that have an effect.
 pub(super) fn route(
     state: &RunState,
     (history, unclaimed): (&History, &Unclaimed),
     request: &WorkflowRequest,
     kind: Kind,
-    (may_start, is_held): (bool, bool),
+    may_start: bool,
 ) -> Route {
     let name = &request.name;
     let known = history.get(name);
@@ -61,10 +60,10 @@ pub(super) fn route(
         (_, Some(_)) => Route::Block(repeated_name(name)),
         (Kind::Limit, None) if history.will_refuse(name, request.shielded) => Route::Defer,
         (Kind::Limit, None) if !permits::has_room(state) => Route::Defer,
-        (Kind::Patch, None) if is_held => Route::Defer,
-        // New code may add these in front of stored operations.
+        // New code may add these in front of stored operations. A patch that began after a later operation would look like
+        // such code to the next replay.
         (Kind::Limit | Kind::Patch, None) => Route::Begin(refusal),
-        _ if has_capacity(state) && (has_started || may_start && !is_held) => Route::Begin(refusal),
+        _ if has_capacity(state) && (has_started || may_start) => Route::Begin(refusal),
         _ => Route::Defer,
     }
 }
