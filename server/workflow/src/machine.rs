@@ -4,12 +4,12 @@
 //! a message. The caller stores an inbox row for the first case and a timer for the second, in the same commit as the state.
 
 mod attempts;
-mod cancellation;
 mod catch_up;
 mod checkpoints;
 mod commands;
 mod compensation;
 pub(crate) mod custom_status;
+mod decisions;
 mod deferred;
 mod delivery;
 mod ending;
@@ -28,6 +28,7 @@ pub(crate) mod operations;
 mod order;
 mod own_permits;
 mod pacing;
+mod patches;
 mod permits;
 mod receiving;
 mod reports;

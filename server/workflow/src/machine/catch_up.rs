@@ -85,7 +85,7 @@ impl CatchUp {
             return false;
         }
         // An old node would not stop a wait that began after the cancellation.
-        let is_unstoppable = cx.has_old_nodes && history.cancellation.is_undelivered();
+        let is_unstoppable = cx.has_old_nodes && history.decisions.is_cancelling();
         let has_effect = matches!(
             request.request,
             Some(Request::Step(_) | Request::Call(_) | Request::Child(_))
@@ -98,7 +98,7 @@ impl CatchUp {
         let has_rivals = self.phase == Phase::Watching
             && history.waiters() + requests > 1
             && has_event(state, history, u64::MAX);
-        if has_rivals || history.cancellation.is_undelivered() && !self.is_active() {
+        if has_rivals || history.decisions.is_cancelling() && !self.is_active() {
             self.phase = Phase::Before(state.entries);
         }
     }
@@ -146,7 +146,7 @@ impl CatchUp {
 
     /// Ends the catch-up, unless an event is left that the function can receive. Returns true if it has ended.
     pub(super) fn try_end(&mut self, state: &RunState, history: &History) -> bool {
-        let has_missed_event = history.cancellation.is_undelivered()
+        let has_missed_event = history.decisions.is_cancelling()
             || matches!(self.phase, Phase::Before(entry) if has_event(state, history, entry));
         if !has_missed_event {
             self.phase = Phase::Watching;
@@ -156,7 +156,7 @@ impl CatchUp {
 
     /// Ends the catch-up of a function that has returned, unless its branches must still receive the cancellation.
     pub(super) fn try_end_after_return(&mut self, history: &History) -> bool {
-        if !history.cancellation.is_undelivered() {
+        if !history.decisions.is_cancelling() {
             self.phase = Phase::Live;
         }
         !self.is_active()
@@ -175,7 +175,7 @@ impl CatchUp {
         }
         // No effect begins after a cancellation, even if the function has not received it yet.
         let is_refused = |it: &WorkflowRequest| {
-            history.cancellation.is_undelivered()
+            history.decisions.is_cancelling()
                 && !it.shielded
                 && matches!(it.request, Some(Request::Tell(_)))
         };
@@ -193,8 +193,7 @@ impl CatchUp {
             Due::At(deadline) => {
                 let signals = waits.filter_map(|it| history.signals.arrived_at(&it.target));
                 let outcome = history.peek().map(|(_, it)| it.at.saturating_sub(it.late_ms));
-                let mut events =
-                    signals.chain(outcome).chain(history.cancellation.undelivered_at());
+                let mut events = signals.chain(outcome).chain(history.decisions.cancelling_since());
                 if events.any(|at| at <= deadline) {
                     return None;
                 }

@@ -97,7 +97,7 @@ impl Deferred {
     pub(super) fn take_limit(&mut self, history: &History, tentative: &Tentative) -> Option<Asked> {
         self.remove(|it| {
             permits::is_limit(it)
-                && !history.will_refuse(&it.name, it.shielded)
+                && !history.decisions.will_refuse(&it.name, it.shielded)
                 && !tentative.covers(&it.name)
         })
     }

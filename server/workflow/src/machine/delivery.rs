@@ -2,9 +2,11 @@
 
 use super::{
     catch_up::CatchUp,
+    deferred::{Asked, Deferred},
     history::History,
     host::HostLink,
     pacing::Pacing,
+    request::has_capacity,
     tentative::Tentative,
     waits::{self, Receiver},
 };
@@ -28,6 +30,15 @@ pub(super) enum Scope {
     All,
     /// None, because a later execution receives them.
     Ending,
+}
+
+/// The next step of a catch-up.
+#[derive(Debug)]
+pub(super) enum Progress {
+    None,
+    Begin(Box<Asked>),
+    /// All other requests may begin.
+    Ended,
 }
 
 #[derive(Debug, Default)]
@@ -62,6 +73,35 @@ impl Delivery {
         Next { receiver, is_held, awaits_decision }
     }
 
+    /// Picks the waits that may receive a missed event first, and then the operations that are due before the next event.
+    pub(super) fn catch_up(
+        &mut self,
+        cx: &mut Context<'_>,
+        state: &RunState,
+        (history, host): (&History, &mut HostLink),
+        (deferred, tentative): (&mut Deferred, &Tentative),
+    ) -> Progress {
+        let catch_up = &mut self.catch_up;
+        let has_room = has_capacity(state);
+        let may_begin = |it: &_| has_room && !catch_up.holds(cx, history, it);
+        if let Some(wait) = deferred.take_wait(tentative, may_begin) {
+            return Progress::Begin(Box::new(wait));
+        }
+        let has_ended = if self.has_returned {
+            catch_up.try_end_after_return(history)
+        } else if host.may_react(cx) {
+            false
+        } else if has_room
+            && let Some(name) = catch_up.admit(cx, state, history, deferred.open(tentative))
+            && let Some(due) = deferred.remove(|it| it.name == name)
+        {
+            return Progress::Begin(Box::new(due));
+        } else {
+            catch_up.try_end(state, history)
+        };
+        if has_ended { Progress::Ended } else { Progress::None }
+    }
+
     /// Sends the next outcome to the function. Returns false if there is none.
     pub(super) fn release(
         &mut self,
@@ -85,11 +125,11 @@ impl Delivery {
     ) -> bool {
         let is_open = scope == Scope::All && history.order.is_open();
         let receiver = next.receiver.filter(|it| is_open && it.arrival < history.position());
-        if history.has_reached_cancellation() && receiver.is_none() {
+        if history.decisions.has_reached_cancellation(&history.order) && receiver.is_none() {
             if scope == Scope::Ending || host.may_react(cx) {
                 return false;
             }
-            history.deliver_cancellation();
+            history.decisions.deliver_cancellation(&mut history.order);
             state.waiting.stop(cx, Stop::Cancelled, |it| !it.shielded);
             return true;
         }

@@ -12,7 +12,7 @@ use super::{
     compensation::{self, Compensation},
     custom_status::CustomStatus,
     deferred::{Asked, Deferred},
-    delivery::{Delivery, Scope},
+    delivery::{Delivery, Progress, Scope},
     ending::End,
     foreign,
     history::History,
@@ -383,7 +383,7 @@ impl Execution {
             self.deferred.first().is_some()
                 || self.last_request.is_some()
                 || !self.tentative.is_empty()
-                || self.history.cancellation.is_undelivered()
+                || self.history.decisions.is_cancelling()
                 || self.starter.next(state).is_some()
                 || state.waiting.iter().any(|it| it.has_signal)
         };
@@ -401,11 +401,11 @@ impl Execution {
         if !next.is_held && self.delivery.release(cx, &mut self.history, &mut self.host) {
             return true;
         }
-        if self.history.take_decisions() {
+        if self.history.decisions.take_reached(&self.history.order) {
             let branches =
                 self.history.waiters_peak() + state.waiting.0.len() + self.deferred.len();
             self.compensation.expect_refusals(branches);
-            self.deferred.take_all().for_each(|asked| self.on_operation(cx, state, asked));
+            self.retry_deferred(cx, state);
             return true;
         }
         if !self.history.is_replayed()
@@ -472,34 +472,19 @@ impl Execution {
         true
     }
 
-    /// Begins the waits that may receive a missed event, and then all other operations. Returns false if none is due.
+    /// Takes one step of the catch-up. Returns false if none is due.
     fn catch_up(&mut self, cx: &mut Context<'_>, state: &mut RunState) -> bool {
-        let Delivery { catch_up, has_returned, .. } = &mut self.delivery;
-        let history = &self.history;
-        let has_room = has_capacity(state);
-        let may_begin = |it: &_| has_room && !catch_up.holds(cx, history, it);
-        if let Some(wait) = self.deferred.take_wait(&self.tentative, may_begin) {
-            self.on_operation(cx, state, wait);
-            return true;
+        let requests = (&mut self.deferred, &self.tentative);
+        match self.delivery.catch_up(cx, state, (&self.history, &mut self.host), requests) {
+            Progress::Begin(asked) => self.on_operation(cx, state, *asked),
+            Progress::Ended => self.retry_deferred(cx, state),
+            Progress::None => return false,
         }
-        let has_ended = if *has_returned {
-            catch_up.try_end_after_return(history)
-        } else if self.host.may_react(cx) {
-            false
-        } else if has_room
-            && let Some(name) =
-                catch_up.admit(cx, state, history, self.deferred.open(&self.tentative))
-            && let Some(due) = self.deferred.remove(|it| it.name == name)
-        {
-            self.on_operation(cx, state, due);
-            return true;
-        } else {
-            catch_up.try_end(state, history)
-        };
-        if has_ended {
-            self.deferred.take_all().for_each(|asked| self.on_operation(cx, state, asked));
-        }
-        has_ended
+        true
+    }
+
+    fn retry_deferred(&mut self, cx: &mut Context<'_>, state: &mut RunState) {
+        self.deferred.take_all().for_each(|asked| self.on_operation(cx, state, asked));
     }
 
     /// Decides about an execution that runs no step.

@@ -3,19 +3,20 @@
 //!
 //! Stored and new entries take the same path, so a replay cannot differ from the first execution.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use super::{
-    cancellation::Cancellation,
     checkpoints::Checkpoints,
+    decisions::Decisions,
     errors::Errors,
     order::{Order, Rank},
+    patches::Patches,
     signals::Signals,
     undo_stack::UndoStack,
     voided,
 };
 use crate::{
-    journal::{Entry, Event, Kind, REPLACES_CHILD, UNDO_PREFIX, is_loser, label, races_of},
+    journal::{Entry, Event, Kind, REPLACES_CHILD, UNDO_PREFIX, is_loser, label},
     pending::{Pending, Stop},
     value::{Metadata, Value},
 };
@@ -62,7 +63,8 @@ pub(super) struct History {
     pub(super) order: Order,
     pub(super) undo: UndoStack,
     pub(super) errors: Errors,
-    pub(super) cancellation: Cancellation,
+    pub(super) decisions: Decisions,
+    pub(super) patches: Patches,
     /// The JSON arguments of the calls and children that the code has not requested yet.
     pub(super) sent: BTreeMap<String, Value>,
     /// The run of which this one is a fork, and the number of copied entries.
@@ -74,17 +76,6 @@ pub(super) struct History {
     unrequested: (usize, usize),
     waiters: usize,
     waiters_peak: usize,
-    /// The winner of each race, and the entry of that decision.
-    races: BTreeMap<String, (String, Rank)>,
-    /// The answer of each patch. Unlike other operations, a patch may be requested again.
-    patches: BTreeMap<String, bool>,
-    /// The names of the patches that have chosen the new code.
-    new_patches: BTreeMap<Rank, String>,
-    /// Those that the replay has passed, and that the code has not requested since.
-    passed_patches: BTreeSet<String>,
-    failing_at: Option<Rank>,
-    /// The entries of the decisions that the replay has not reached: races, a cancellation and a failure.
-    decisions: BTreeSet<Rank>,
 }
 
 impl History {
@@ -133,14 +124,8 @@ impl History {
             Event::Sent | Event::AttemptFailed => _ = self.signals.on_operation(&entry),
             Event::Ended => self.on_ended(number, entry),
             Event::EndedLate => self.undo.on_ended_late(number, entry),
-            Event::Cancelled => {
-                self.cancellation = Cancellation::Undelivered(rank, entry.at);
-                self.order.add(rank, true);
-            }
-            Event::Failing => {
-                self.failing_at = Some(rank);
-                self.decide(rank);
-            }
+            Event::Cancelled => self.decisions.on_cancelled(&entry, rank, &mut self.order),
+            Event::Failing => self.decisions.on_failing(rank, &mut self.order),
             // An approval of the original run does not approve its fork.
             Event::Forked => {
                 self.signals = Signals::default();
@@ -152,11 +137,6 @@ impl History {
         }
     }
 
-    fn decide(&mut self, rank: Rank) {
-        self.decisions.insert(rank);
-        self.order.fix(rank);
-    }
-
     fn on_ended(&mut self, number: u64, entry: Entry) {
         let reserved = self.order.take_reserved(&entry.name);
         let rank = reserved.unwrap_or_else(|| Rank::of(number, &entry));
@@ -166,17 +146,12 @@ impl History {
         self.errors.on_ended(number, &entry);
         if is_race {
             self.signals.on_race(&entry.name, &entry.target);
-            self.races.insert(entry.name.clone(), (entry.target.clone(), rank));
-            self.decide(rank);
+            self.decisions.on_race(&entry, rank, &mut self.order);
             if entry.ordered {
                 self.abandon_late_outcomes(&entry, rank);
             }
         } else if entry.kind == Some(Kind::Patch) {
-            let is_new = entry.value == Some(Value::json(&true));
-            self.patches.insert(entry.name.clone(), is_new);
-            if is_new && !entry.is_optional {
-                self.new_patches.insert(rank, entry.name.clone());
-            }
+            self.patches.on_ended(&entry, rank);
         }
         self.add(&entry);
         let known = self.known.get_mut(&entry.name).expect("the operation was just added");
@@ -287,7 +262,7 @@ impl History {
     /// Records that a request waits for a known operation.
     pub(super) fn wait(&mut self, name: &str, index: u32) {
         let Some(known) = self.known.get_mut(name) else { return };
-        self.passed_patches.remove(name);
+        self.patches.on_requested(name);
         if !std::mem::replace(&mut known.is_requested, true) {
             self.unrequested.0 -= 1;
             self.unrequested.1 -= usize::from(known.is_required);
@@ -342,28 +317,6 @@ impl History {
         (self.known.get(name)?.ended?.0 < *copied).then_some(source)
     }
 
-    /// Returns true if the replay has reached a decision since the last call.
-    pub(super) fn take_decisions(&mut self) -> bool {
-        let before = self.decisions.len();
-        while self.decisions.first().is_some_and(|rank| self.order.has_reached(*rank)) {
-            self.decisions.pop_first();
-        }
-        self.decisions.len() < before
-    }
-
-    /// Returns true if the cancellation is the next event.
-    pub(super) fn has_reached_cancellation(&self) -> bool {
-        matches!(self.cancellation, Cancellation::Undelivered(rank, _) if self.order.has_reached(rank))
-    }
-
-    pub(super) fn deliver_cancellation(&mut self) {
-        if let Cancellation::Undelivered(rank, _) = self.cancellation {
-            self.cancellation = Cancellation::Delivered;
-            self.order.remove(rank);
-            self.decide(rank);
-        }
-    }
-
     /// Returns true if the code has requested every required operation.
     pub(super) fn is_replayed(&self) -> bool {
         self.unrequested.1 == 0
@@ -371,11 +324,7 @@ impl History {
 
     /// Returns true if every name that the host has not used is a new operation, with no refusal and no checkpoint.
     pub(super) fn accepts_any_name(&self) -> bool {
-        let is_closed = self.cancellation != Cancellation::None || self.failing_at.is_some();
-        self.unrequested.0 == 0
-            && self.races.is_empty()
-            && self.checkpoints.is_empty()
-            && !is_closed
+        self.unrequested.0 == 0 && self.decisions.is_empty() && self.checkpoints.is_empty()
     }
 
     pub(super) fn waiters_peak(&self) -> usize {
@@ -388,50 +337,13 @@ impl History {
 
     /// Returns the reason why a new operation must not begin.
     pub(super) fn refusal(&self, name: &str, is_shielded: bool) -> Option<Stop> {
-        let is_cancelled = !is_shielded && self.cancellation == Cancellation::Delivered;
-        self.refusal_by(name, (is_shielded, is_cancelled), |rank| {
-            self.is_replayed() || self.order.has_reached(rank)
-        })
-    }
-
-    /// Returns true if the operation is refused once the replay is complete.
-    pub(super) fn will_refuse(&self, name: &str, is_shielded: bool) -> bool {
-        let is_cancelled = !is_shielded && self.cancellation != Cancellation::None;
-        self.refusal_by(name, (is_shielded, is_cancelled), |_| true).is_some()
-    }
-
-    fn refusal_by(
-        &self,
-        name: &str,
-        (is_shielded, is_cancelled): (bool, bool),
-        counts: impl Fn(Rank) -> bool,
-    ) -> Option<Stop> {
-        if name.starts_with(UNDO_PREFIX) {
-            None
-        } else if is_cancelled {
-            Some(Stop::Cancelled)
-        } else {
-            let is_loser = !is_shielded && self.has_lost(name, 0, &counts);
-            (is_loser || self.failing_at.is_some_and(counts)).then_some(Stop::Abandoned)
-        }
+        let counts = |rank| self.is_replayed() || self.order.has_reached(rank);
+        self.decisions.refusal(name, is_shielded, counts)
     }
 
     /// Returns true if the operation is in a losing branch of any race.
     pub(super) fn is_loser(&self, name: &str) -> bool {
-        self.has_lost(name, 0, |_| true)
-    }
-
-    /// Returns true if the operation is in a losing branch of a race whose name is longer than `outer_bytes`.
-    fn has_lost(&self, name: &str, outer_bytes: usize, counts: impl Fn(Rank) -> bool) -> bool {
-        races_of(name).filter(|(race, _)| race.len() > outer_bytes).any(|(race, branch)| {
-            self.races.get(race).is_some_and(|(winner, rank)| branch != winner && counts(*rank))
-        })
-    }
-
-    /// Returns the winner of a race, once the replay has reached that decision.
-    pub(super) fn winner(&self, race: &str) -> Option<&str> {
-        let (winner, rank) = self.races.get(race)?;
-        self.order.has_reached(*rank).then_some(winner)
+        self.decisions.has_lost(name, 0, |_| true)
     }
 
     /// Returns the entry of the last outcome of each branch of a race. The losers of inner races do not count, and
@@ -445,7 +357,7 @@ impl History {
         let mut branches = BTreeMap::new();
         for (name, known) in self.known.range(prefix.clone()..) {
             let Some(rest) = name.strip_prefix(&prefix) else { break };
-            if is_loser(name) || self.has_lost(name, race.len(), |_| true) {
+            if is_loser(name) || self.decisions.has_lost(name, race.len(), |_| true) {
                 continue;
             }
             let last: &mut u64 =
@@ -455,19 +367,10 @@ impl History {
         branches
     }
 
-    pub(super) fn patch(&self, name: &str) -> Option<bool> {
-        self.patches.get(name).copied()
-    }
-
     /// Passes an outcome that the code has not requested. A branch that was slow to start may still do so.
     pub(super) fn pass(&mut self, rank: Rank) {
         self.order.remove(rank);
-        self.passed_patches.extend(self.new_patches.remove(&rank));
-    }
-
-    /// Returns a patch that has chosen the new code, and that the code has left out.
-    pub(super) fn ignored_patch(&self) -> Option<&String> {
-        self.passed_patches.first()
+        self.patches.on_passed(rank);
     }
 
     /// Returns the name and the label of the first required operation that the code has not requested.

@@ -59,7 +59,7 @@ pub(super) fn check(
 
 /// Checks a function that is idle or has ended. A removed condition looks like a rollback, so both only warn.
 pub(super) fn check_patches(cx: &mut Context<'_>, state: &mut RunState, history: &History) {
-    if let Some(name) = history.ignored_patch() {
+    if let Some(name) = history.patches.first_ignored() {
         let text = format!(
             "the run has taken the new path at `patched` {name:?}, but has continued on code without that call. After a \
              rollback, it has thus mixed both paths. This is harmless if the code has only the new path"

@@ -48,17 +48,22 @@ pub(super) fn route(
         (_, Some(known)) if !known.is_requested => Route::Replay { was_refused: known.is_refused },
         (Kind::Race, None) if is_journal_full(state) => Route::Block(journal_full()),
         (Kind::Race, _) if known.is_none_or(|known| known.kind == kind) => {
-            let winner = history.winner(name).map(|it| Response::Winner(it.to_owned()));
+            let winner = history
+                .decisions
+                .winner(name, &history.order)
+                .map(|it| Response::Winner(it.to_owned()));
             winner.map_or(Route::Defer, Route::Answer)
         }
-        (Kind::Patch, _) if let Some(is_new) = history.patch(name) => {
+        (Kind::Patch, _) if let Some(is_new) = history.patches.answer(name) => {
             Route::Answer(Response::Patched(is_new))
         }
         _ if let Some(stop) = refusal.filter(|_| !is_running && kind != Kind::Patch) => {
             Route::Refuse(stop)
         }
         (_, Some(_)) => Route::Block(repeated_name(name)),
-        (Kind::Limit, None) if history.will_refuse(name, request.shielded) => Route::Defer,
+        (Kind::Limit, None) if history.decisions.will_refuse(name, request.shielded) => {
+            Route::Defer
+        }
         (Kind::Limit, None) if !permits::has_room(state) => Route::Defer,
         // New code may add these in front of stored operations. A patch that began after a later operation would look like
         // such code to the next replay.
