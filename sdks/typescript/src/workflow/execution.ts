@@ -57,6 +57,7 @@ export const ATTEMPTS_MINOR = 5;
 const NAMELESS: Operation = { name: "" };
 const IDLE_TIMER_MS = 2;
 const MESSAGE_LENGTH_MAX = 4_096;
+const SUBJECTS = { step: "The stored result of the step", call: "The reply of the call", child: "The result of the child", signal: "The signal" } as const;
 
 export class WorkflowExecution implements BranchObserver {
   readonly def: HostedWorkflow;
@@ -283,6 +284,24 @@ export class WorkflowExecution implements BranchObserver {
       return codec.decode(value);
     } catch (error) {
       throw new TypeError(`A value cannot be decoded: ${messageOf(error)}`, { cause: error });
+    }
+  }
+
+  /** Decodes the value of an operation, and reports a type that does not fit it. Callers can read notices, so they omit the error. */
+  restore<T>(kind: keyof typeof SUBJECTS, name: string, codec: Codec<T, any>, { response }: WorkflowResponse): T {
+    try {
+      return this.decode(codec, response.case === "value" ? response.value : undefined);
+    } catch (error) {
+      const finding = `${SUBJECTS[kind]} "${name}" does not fit its type`;
+      if (kind === "step") {
+        // A handler would take this error for a failure of the step, which has succeeded.
+        this.notice("VALUE_NOT_RESTORED", `${finding} (see the host's log). Deploy code that can read it.`, true);
+        runOutside(() => this.logger.log("error", "the stored result of a step does not fit its type", { run: addressText(this.spec.actor), step: name, error }));
+      } else {
+        // Another program has written the value, so a handler may expect this error.
+        this.branches.warn("VALUE_NOT_RESTORED", `${finding}. If a deploy has changed that type, the run may have taken another path.`);
+      }
+      throw error;
     }
   }
 

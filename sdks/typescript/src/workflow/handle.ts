@@ -322,7 +322,7 @@ export class Workflow<Signals = AnySignals, Input = unknown, Status = unknown> {
   #signalValue(name: string, frame: WorkflowResponse): unknown {
     const { spec } = this.#execution.def;
     const codec = signalAction(spec, name).input;
-    const value = this.#valueOf(codec, frame);
+    const value = this.#execution.restore("signal", name, codec, frame);
     const type = spec.signals && Object.hasOwn(spec.signals, name) ? spec.signals[name] : undefined;
     this.#execution.checkDefaults(`the signal "${name}"`, type, codec, frame.response.case === "value" ? frame.response.value : undefined, value);
     return value;
@@ -338,7 +338,7 @@ export class Workflow<Signals = AnySignals, Input = unknown, Status = unknown> {
       const inverse = undo(result);
       return inverse ? this.#request({ name: order.name }, this.#callRequest("call", inverse, metadata), ignore) : this.#undoStep(order, ignore);
     });
-    return this.#request({ ...operation, undo: compensation }, this.#callRequest(kind, call, metadata), (frame) => this.#valueOf(output, frame));
+    return this.#request({ ...operation, undo: compensation }, this.#callRequest(kind, call, metadata), (frame) => this.#execution.restore(kind, operation.name, output, frame));
   }
 
   #callRequest(kind: "call" | "tell" | "child", { target, action, argument }: Call, metadata: Readonly<Record<string, string>> = {}): Request {
@@ -349,10 +349,6 @@ export class Workflow<Signals = AnySignals, Input = unknown, Status = unknown> {
 
   #compensation<T>(codec: Codec<T>, run: (order: UndoOperation, result: T | undefined) => Promise<unknown>): Compensation {
     return (order) => run(order, order.value && this.#execution.decode(codec, order.value));
-  }
-
-  #valueOf<T>(codec: Codec<T>, { response }: WorkflowResponse): T {
-    return this.#execution.decode(codec, response.case === "value" ? response.value : undefined);
   }
 }
 

@@ -58,11 +58,12 @@ export function runStep(execution: WorkflowExecution, step: Step, resolve: (valu
     current?.release();
     reject(error);
   };
-  const follow = ({ response }: WorkflowResponse): void => {
+  const follow = (frame: WorkflowResponse): void => {
+    const { response } = frame;
     execution.unstarted?.delete(nonce);
     if (response.case !== "attempt") {
       current?.release();
-      return resolve(execution.decode(step.codec, response.case === "value" ? response.value : undefined));
+      return resolve(execution.restore("step", name, step.codec, frame));
     }
     if (eager?.attempt !== response.value.number) {
       current?.release();
