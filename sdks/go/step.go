@@ -102,13 +102,7 @@ func runStep[T any](wf *Workflow, name string, argument *Payload, o StepOptions[
 	if err != nil {
 		return *new(T), err
 	}
-	if result := response.GetValue(); mediaType(result) == mediaJSON {
-		if field := exactjson.RenamedField(reflect.TypeFor[T](), result.Data); field != "" {
-			x.warn(branches.FieldNotRestored, fmt.Sprintf("the stored result of the step %q has the field %q, which its type no longer "+
-				"reads, and lacks another field; if you have renamed the field, read the old name too", wf.prefix+name, field))
-		}
-	}
-	return decodeStored[T]("result", response.GetValue())
+	return restore[T](x, stepResult, wf.prefix+name, response.GetValue())
 }
 
 func runUndoStep(wf *Workflow, undo *hostv1.UndoOperation, body func(*StepContext) error) error {

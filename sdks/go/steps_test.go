@@ -108,7 +108,7 @@ func TestOnlyARenamedFieldOfAResultWarns(t *testing.T) {
 		return "", nil
 	})
 	runResult(t, node)
-	failsWith(t, warnings(t, node), `FIELD_NOT_RESTORED the stored result of the step "renamed" has the field "amount"`)
+	failsWith(t, warnings(t, node), `FIELD_NOT_RESTORED the stored result of the operation "renamed" has the field "amount"`)
 }
 
 func TestOnlyAResultThatLosesATypeWarns(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"callboard.invalid/callboard/internal/branches"
 	"callboard.invalid/callboard/internal/exactjson"
 	"callboard.invalid/callboard/internal/protofit"
 )
@@ -68,6 +69,45 @@ func decodeStored[T any](root string, payload *Payload) (value T, err error) {
 	if value, err = decode[T](root, payload); err == nil && media == mediaProtobuf && descriptorOf[T]() != nil {
 		// The parser silently skips a field whose type a deploy has changed.
 		err = protofit.Check(root, descriptorOf[T](), payload.Data, false)
+	}
+	return value, err
+}
+
+// valueKind describes the value of an operation in a notice.
+type valueKind string
+
+const (
+	stepResult  valueKind = "the stored result of the step"
+	callReply   valueKind = "the reply of the call"
+	childResult valueKind = "the result of the child"
+	signalValue valueKind = "the signal"
+)
+
+// restore decodes the value of an operation, and reports a type that no longer fits it. Callers can read notices, so
+// they omit the error, which may quote the value.
+func restore[T any](x *execution, kind valueKind, name string, payload *Payload) (value T, err error) {
+	switch kind {
+	case stepResult:
+		value, err = decodeStored[T]("result", payload)
+	case signalValue:
+		value, err = decode[T]("signal."+name, payload)
+	default:
+		value, err = decode[T]("result", payload)
+	}
+	_, isMessage := any(value).(proto.Message) // its JSON names are not those of its struct
+	switch {
+	case err != nil && kind == stepResult: // a handler would take err for a failure of the step, which has succeeded
+		x.logUnexpected("the stored result of the step does not fit its type", err, "step", name)
+		message := fmt.Sprintf("%s %q does not fit its type (see the host's log); deploy code that can read it", kind, name)
+		x.locked(func() { x.requests.Notice(branches.ValueNotRestored, message, true) })
+	case err != nil: // another program has written the value, so a handler may expect err
+		x.warn(branches.ValueNotRestored, fmt.Sprintf("%s %q does not fit its type; if a deploy has changed that type, the run "+
+			"may have taken another path", kind, name))
+	case kind != signalValue && !isMessage && mediaType(payload) == mediaJSON: // the senders of signals often add fields
+		if field := exactjson.RenamedField(reflect.TypeFor[T](), payload.Data); field != "" {
+			x.warn(branches.FieldNotRestored, fmt.Sprintf("the stored result of the operation %q has the field %q, which its type no "+
+				"longer reads, and lacks another field; if you have renamed the field, read the old name too", name, field))
+		}
 	}
 	return value, err
 }

@@ -85,12 +85,15 @@ func (wf *Workflow) sleep(name string, sleep *hostv1.SleepOperation) (time.Time,
 }
 
 // Wait waits for the signal. The operation has the signal's name, so use a scope to wait again.
-func (s Signal[T]) Wait(wf *Workflow) (T, error) { return s.value(s.wait(wf, nil)) }
+func (s Signal[T]) Wait(wf *Workflow) (T, error) {
+	response, err := s.wait(wf, nil)
+	return s.value(wf, response, err)
+}
 
 // WaitFor is like Wait, but has a timeout. With 0, it takes only a signal that has already arrived.
 func (s Signal[T]) WaitFor(wf *Workflow, timeout time.Duration) (value T, received bool, err error) {
 	response, err := s.wait(wf, new(millis(timeout)))
-	value, err = s.value(response, err)
+	value, err = s.value(wf, response, err)
 	return value, err == nil && response.GetTimedOut() == nil, err
 }
 
@@ -103,14 +106,14 @@ type Received[T any] struct {
 // Receive is like [Signal.Wait], but also returns the sender.
 func (s Signal[T]) Receive(wf *Workflow) (Received[T], error) {
 	response, err := s.wait(wf, nil)
-	value, err := s.value(response, err)
+	value, err := s.value(wf, response, err)
 	return Received[T]{value, response.GetSender()}, err
 }
 
 // ReceiveWithin is like [Signal.WaitFor], but also returns the sender.
 func (s Signal[T]) ReceiveWithin(wf *Workflow, timeout time.Duration) (signal Received[T], received bool, err error) {
 	response, err := s.wait(wf, new(millis(timeout)))
-	value, err := s.value(response, err)
+	value, err := s.value(wf, response, err)
 	return Received[T]{value, response.GetSender()}, err == nil && response.GetTimedOut() == nil, err
 }
 
@@ -119,11 +122,11 @@ func (s Signal[T]) wait(wf *Workflow, timeoutMs *uint64) (*hostv1.WorkflowRespon
 	return wf.request(s.signal, &hostv1.WorkflowRequest{Request: &hostv1.WorkflowRequest_Signal{Signal: signal}}, nil)
 }
 
-func (s Signal[T]) value(response *hostv1.WorkflowResponse, err error) (T, error) {
+func (s Signal[T]) value(wf *Workflow, response *hostv1.WorkflowResponse, err error) (T, error) {
 	if err != nil {
 		return *new(T), err
 	}
-	return decode[T](s.name, response.GetValue())
+	return restore[T](wf.execution, signalValue, s.signal, response.GetValue())
 }
 
 // Invocation describes a workflow's call to an actor, or its start of a child.
@@ -164,10 +167,11 @@ func (i Invocation[Out]) Call(wf *Workflow, name string) (Out, error) {
 		return *new(Out), err
 	}
 	request := &hostv1.WorkflowRequest{Request: &hostv1.WorkflowRequest_Call{Call: call}, HasUndo: i.undo != nil}
+	kind := callReply
 	if i.action == "" {
-		request.Request = &hostv1.WorkflowRequest_Child{Child: call}
+		kind, request.Request = childResult, &hostv1.WorkflowRequest_Child{Child: call}
 	}
-	return operationResult[Out](wf.request(name, request, func(undo *hostv1.UndoOperation) error {
+	response, err := wf.request(name, request, func(undo *hostv1.UndoOperation) error {
 		reply, err := undoneResult(undo, decode[Out])
 		if err != nil {
 			return err
@@ -182,7 +186,11 @@ func (i Invocation[Out]) Call(wf *Workflow, name string) (Out, error) {
 			_, err = wf.execution.perform(&operation{request: request})
 		}
 		return err
-	}))
+	})
+	if err != nil {
+		return *new(Out), err
+	}
+	return restore[Out](wf.execution, kind, wf.prefix+name, response.GetValue())
 }
 
 // Tell calls the actor without waiting for its reply.
@@ -297,13 +305,6 @@ func (wf *Workflow) post(method string, r *hostv1.WorkflowRequest) error {
 		return fmt.Errorf("the node does not support %s; upgrade the node", method)
 	}
 	return x.enter(method, func(*branches.Thread) error { return x.requests.send(r, nil) })
-}
-
-func operationResult[T any](response *hostv1.WorkflowResponse, err error) (T, error) {
-	if err != nil {
-		return *new(T), err
-	}
-	return decode[T]("result", response.GetValue())
 }
 
 func undoneResult[T any](undo *hostv1.UndoOperation, decode func(string, *Payload) (T, error)) (*T, error) {

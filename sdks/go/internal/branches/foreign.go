@@ -16,6 +16,7 @@ const (
 	ArgumentsChanged  = "ARGUMENTS_CHANGED"
 	FieldNotStored    = "FIELD_NOT_STORED"
 	FieldNotRestored  = "FIELD_NOT_RESTORED"
+	ValueNotRestored  = "VALUE_NOT_RESTORED"
 	ErrorNotRestored  = "ERROR_NOT_RESTORED"
 )
 
