@@ -283,11 +283,12 @@ public final class Workflow<I> {
   }
 
   private <T> Optional<Signal.Received<T>> receive(Signal<T> signal, SignalOperation.Builder wait) {
-    WorkflowResponse response = execution.request(operation(signal.name()).setSignal(wait.setSignal(signal.name())));
+    WorkflowRequest.Builder request = operation(signal.name()).setSignal(wait.setSignal(signal.name()));
+    WorkflowResponse response = execution.request(request);
     if (response.hasTimedOut()) {
       return Optional.empty();
     }
-    T value = signal.codec().decode(response.getValue());
+    T value = execution.restore(request, signal.codec(), response.getValue());
     execution.checkDefaults("the signal \"" + signal.name() + "\"", signal.codec(), response.getValue(), value);
     return Optional.of(new Signal.Received<>(value, response.getSender()));
   }
@@ -303,7 +304,7 @@ public final class Workflow<I> {
         }
       });
     }
-    return codec.decode(execution.request(request).getValue());
+    return execution.restore(request, codec, execution.request(request).getValue());
   }
 
   private <A> CallOperation.Builder message(ActorCall<A, ?> call) {

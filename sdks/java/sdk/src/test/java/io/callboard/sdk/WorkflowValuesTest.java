@@ -1,6 +1,8 @@
 package io.callboard.sdk;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.fasterxml.jackson.annotation.JsonAlias;
@@ -120,7 +122,7 @@ class WorkflowValuesTest {
     });
     run.result();
     String warnings = run.status().warnings().toString();
-    assertTrue(warnings.contains("FIELD_NOT_RESTORED, message=the stored result of the step \"Renamed\" has the field \"amount\""), warnings);
+    assertTrue(warnings.contains("FIELD_NOT_RESTORED, message=the stored result of the operation \"Renamed\" has the field \"amount\""), warnings);
   }
 
   /** Uses the type Quote until the step has run, as the code before a deploy would. */
@@ -134,6 +136,53 @@ class WorkflowValuesTest {
         return new Quote(4200, "tea");
       });
     }
+  }
+
+  @Test
+  void aRenamedFieldOfAChildsResultWarns() {
+    node = TestNode.start(Host.builder()
+        .workflow(WorkflowType.of("Quote", String.class, Quote.class).define((wf, input) -> new Quote(4200, "tea")))
+        .workflow(ORDER.define((wf, input) -> wf.child("quote", WorkflowType.of("Quote", String.class, Renamed.class), "").note())));
+    var run = node.client().workflow(ORDER, "1");
+    run.run("");
+    String warnings = run.status().warnings().toString();
+    assertTrue(warnings.contains("FIELD_NOT_RESTORED, message=the stored result of the operation \"quote\" has the field \"amount\""), warnings);
+  }
+
+  @Test
+  void aCaughtErrorOfAStoredResultBlocksTheRun() {
+    AtomicBoolean hasFallenBack = new AtomicBoolean();
+    node = TestNode.start(charging(String.class, "secret", hasFallenBack));
+    var run = node.client().workflow(ORDER, "1");
+    run.signalWithStart(Signal.of("note", String.class), "text", "");
+    node.settle();
+    String warnings = run.status().warnings().toString();
+    assertTrue(warnings.contains("VALUE_NOT_RESTORED, message=the signal \"note\" does not fit its type"), warnings);
+
+    node.deploy(charging(Integer.class, 0, hasFallenBack));
+    run.signal(Signal.of("go", String.class), "");
+    CallException blocked = assertThrows(CallException.class, run::result);
+    assertEquals("RUN_BLOCKED", blocked.reason());
+    assertTrue(blocked.getMessage().contains("the stored result of the step \"charge\" does not fit its type"), blocked.getMessage());
+    assertFalse(blocked.getMessage().contains("secret"));
+
+    node.deploy(charging(String.class, "", hasFallenBack));
+    node.advance(Duration.ofMinutes(10));
+    run.result();
+    assertFalse(hasFallenBack.get());
+  }
+
+  private static <T> Host.Builder charging(Class<T> type, T result, AtomicBoolean hasFallenBack) {
+    return Host.builder().workflow(ORDER.define((wf, input) -> {
+      // This warning has the same reason, and must not suppress the blocking notice.
+      assertThrows(IllegalArgumentException.class, () -> wf.signal(Signal.of("note", Integer.class)));
+      try {
+        wf.step("charge", type, step -> result);
+      } catch (RuntimeException e) {
+        wf.step("fallback", step -> hasFallenBack.set(true));
+      }
+      return wf.signal(Signal.of("go", String.class));
+    }));
   }
 
   static final class Ticket {

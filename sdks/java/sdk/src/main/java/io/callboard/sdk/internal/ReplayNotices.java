@@ -56,8 +56,19 @@ final class ReplayNotices {
     send("FIELD_NOT_STORED", finding + "; rebuild it in the constructor of the class that contains it, or use a plain collection", false);
   }
 
-  void fieldNotRestored(String step, String field) {
-    String finding = "the stored result of the step \"" + step + "\" has the field \"" + field + "\", which its type no longer reads, and lacks another field";
+  /** Omits the exception, which may quote the result, because callers can read notices. */
+  void resultNotRestored(String step) {
+    String finding = "the stored result of the step \"" + step + "\" does not fit its type (see the host's log)";
+    send("VALUE_NOT_RESTORED", finding + "; deploy code that can read it", true);
+  }
+
+  void valueNotRestored(String subject, String name) {
+    String finding = subject + " \"" + name + "\" does not fit its type";
+    send("VALUE_NOT_RESTORED", finding + "; if a deploy has changed that type, the run may have taken another path", false);
+  }
+
+  void fieldNotRestored(String name, String field) {
+    String finding = "the stored result of the operation \"" + name + "\" has the field \"" + field + "\", which its type no longer reads, and lacks another field";
     send("FIELD_NOT_RESTORED", finding + "; if you have renamed the field, read the old name too, for example with @JsonAlias", false);
   }
 

@@ -171,9 +171,29 @@ public final class WorkflowExecution {
     request.getStepBuilder().setSendsUpdates(requests.hasUpdates());
     StepRunner<T> runner = new StepRunner<>(this, request.getName(), codec, body);
     Payload result = request(request, (step, attempt) -> new RunningAttempt(this, owner.registry, step, attempt).start(runner::run)).getValue();
-    return codec instanceof JsonCodec<T> json
-        ? json.decodeResult(result, field -> requests.scheduler.locked(() -> requests.notices.fieldNotRestored(request.getName(), field)))
-        : codec.decode(result);
+    return restore(request, codec, result);
+  }
+
+  /** Decodes the value of a step, a call, a child or a signal, and reports a type that no longer fits it. */
+  public <T> T restore(WorkflowRequest.Builder request, Codec<T> codec, Payload value) {
+    String name = request.hasSignal() ? request.getSignal().getSignal() : request.getName();
+    try {
+      // The senders of signals often add fields.
+      return codec instanceof JsonCodec<T> json && !request.hasSignal()
+          ? json.decodeResult(value, field -> requests.scheduler.locked(() -> requests.notices.fieldNotRestored(name, field)))
+          : codec.decode(value);
+    } catch (RuntimeException e) {
+      if (request.hasStep()) {
+        // A handler would take this exception for a failure of the step, which has succeeded.
+        LOG.log(System.Logger.Level.ERROR, "the stored result of the step \"" + name + "\" of " + self + " does not fit its type", e);
+        requests.scheduler.locked(() -> requests.notices.resultNotRestored(name));
+      } else {
+        // Another program has written the value, so a handler may expect this exception.
+        String subject = request.hasSignal() ? "the signal" : request.hasChild() ? "the result of the child" : "the reply of the call";
+        requests.scheduler.locked(() -> requests.notices.valueNotRestored(subject, name));
+      }
+      throw e;
+    }
   }
 
   /** Requests a patch, or shares the outcome of the first request with its name. */

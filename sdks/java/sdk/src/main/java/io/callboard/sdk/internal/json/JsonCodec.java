@@ -212,7 +212,7 @@ public final class JsonCodec<T> implements Codec<T> {
   }
 
   /**
-   * Decodes the result of a step. Only a result with unknown fields is inspected further.
+   * Decodes the result of a step, a call or a child. Only a result with unknown fields is inspected further.
    *
    * @param payload the bytes
    * @param onRenamed receives the old name of a field that a deploy has probably renamed
