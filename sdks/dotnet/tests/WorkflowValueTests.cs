@@ -24,7 +24,52 @@ internal static class WorkflowValueTests
             return "";
         });
         await Run(node).ResultAsync();
-        Contains("The stored result of the step renamed has the field amount", await WarningsAsync(node));
+        Contains("The stored result of the operation renamed has the field amount", await WarningsAsync(node));
+    }
+
+    public static async Task ARenamedFieldOfAChildsResultWarns()
+    {
+        var child = new WorkflowRef<string, Renamed>(nameof(Quoter));
+        await using var node = await TestNode.StartAsync(
+            new ActorHost().Add<Quoter>().Add(() => new InlineWorkflow(async (wf, _) => $"{await wf.ChildAsync("quote", child, "")}")));
+        await Run(node).RunAsync("");
+        Contains("The stored result of the operation quote has the field amount", await WarningsAsync(node));
+    }
+
+    public static async Task ACaughtErrorOfAStoredResultBlocksTheRun()
+    {
+        var (isChanged, hasFallenBack) = (false, false);
+        ConcurrentQueue<string> log = [];
+        await using var node = await TestNode.StartAsync(new ActorHost { Log = log.Enqueue }.Add(() => new InlineWorkflow(async (wf, _) =>
+        {
+            // This warning has the same reason, and must not suppress the blocking notice.
+            await Throws<JsonException>("", () => wf.SignalAsync<int>("note"));
+            try
+            {
+                await (isChanged ? wf.StepAsync("charge", _ => Task.FromResult(0)) : (Task)wf.StepAsync("charge", _ => Task.FromResult("secret")));
+            }
+            catch (JsonException)
+            {
+                await wf.StepAsync("fallback", _ => Task.FromResult(hasFallenBack = true));
+            }
+            await wf.SleepAsync("deploy", Day);
+            return "";
+        })), alwaysReplay: true);
+        await Run(node).SignalWithStartAsync("note", "text", "");
+        await node.SettleAsync();
+        Contains("The signal note does not fit its type", await WarningsAsync(node));
+
+        isChanged = true;
+        await node.AdvanceAsync(Day);
+        var blocked = await Throws<CallboardException>("RUN_BLOCKED", () => Run(node).ResultAsync());
+        Contains("The stored result of the step charge does not fit its type", blocked.Message);
+        Equal(false, blocked.Message.Contains("secret"));
+        Contains("Cannot read result", string.Concat(log));
+
+        isChanged = false;
+        await node.AdvanceAsync(TimeSpan.FromMinutes(10));
+        await Run(node).ResultAsync();
+        Equal(false, hasFallenBack);
     }
 
     public static async Task AResultThatLosesAComparerOrATypeWarns()
@@ -65,6 +110,11 @@ internal static class WorkflowValueTests
             await wf.SignalAsync<Unwritable>("odd");
             return $"{(await wf.SignalAsync<Ticket>("next")).Id}";
         }
+    }
+
+    internal sealed class Quoter : Workflow<string, Quote>
+    {
+        public override Task<Quote> RunAsync(WorkflowContext wf, string input) => Task.FromResult(new Quote(4200, true));
     }
 
     internal sealed class Ticket

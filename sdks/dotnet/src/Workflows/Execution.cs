@@ -22,8 +22,6 @@ internal sealed record WorkflowResponse(
 {
     /// <summary>Whether the proxy has rejected the request, which is a bug in the function and not an operation's error.</summary>
     internal bool IsInvalid { get; init; }
-
-    public ReceivedSignal<T> ToSignal<T>() => new(JsonCodec.Read<T>(Value, "signal"), Sender is "" ? null : Sender);
 }
 
 /// <summary>One call of a workflow function. After a suspension its tasks never complete, so the garbage collector removes them.</summary>

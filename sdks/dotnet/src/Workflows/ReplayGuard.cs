@@ -16,6 +16,7 @@ internal sealed class ReplayGuard(RequestChannel requests, Action<string, Except
     private const string ErrorNotRestored = "ERROR_NOT_RESTORED";
     private const string FieldNotStored = "FIELD_NOT_STORED";
     private const string FieldNotRestored = "FIELD_NOT_RESTORED";
+    private const string ValueNotRestored = "VALUE_NOT_RESTORED";
     private const string UnstableDefault = "UNSTABLE_DEFAULT";
     private const string ThreadPoolWaits = "I/O or of the thread pool (such as Task.Run, Task.WhenEach, ReadAllAsync, RunContinuationsAsynchronously "
         + "or ConfigureAwait(false))";
@@ -86,8 +87,19 @@ internal sealed class ReplayGuard(RequestChannel requests, Action<string, Except
 
     public void OnIncompleteResult(string step, string loss) => Warn(FieldNotStored, () => $"The result of the step {step} contains {loss}.");
 
-    public void OnRenamedField(string step, string field) => Warn(FieldNotRestored, () =>
-        $"The stored result of the step {step} has the field {field}, which its type no longer reads, and lacks another field. "
+    /// <summary>Blocks the run. Callers see notices, so only the log has the exception, which may quote the result.</summary>
+    public void OnUnreadableResult(string step, Exception error)
+    {
+        var finding = $"The stored result of the step {step} does not fit its type";
+        log($"{finding}.", error);
+        requests.Post("", "notice", new { Reason = ValueNotRestored, Message = $"{finding} (see the host's log). Deploy code that can read it.", Blocks = true });
+    }
+
+    public void OnUnreadableValue(string subject) => Warn(ValueNotRestored, () =>
+        $"The {subject} does not fit its type. If a deploy has changed that type, the run may have taken another path.");
+
+    public void OnRenamedField(string operation, string field) => Warn(FieldNotRestored, () =>
+        $"The stored result of the operation {operation} has the field {field}, which its type no longer reads, and lacks another field. "
         + "If you have renamed the field, read the old name too.");
 
     public void OnUnstableDefault(string subject, string field) => Warn(UnstableDefault, () =>

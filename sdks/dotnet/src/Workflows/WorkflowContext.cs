@@ -156,11 +156,36 @@ public sealed class WorkflowContext
         return value;
     }
 
-    private ReceivedSignal<T> ToSignal<T>(string name, WorkflowResponse response)
+    private ReceivedSignal<T> ToSignal<T>(string name, WorkflowResponse response) =>
+        new(CheckDefaults($"signal {name}", response.Value, Restore<T>("signal", name, response.Value)), response.Sender is "" ? null : response.Sender);
+
+    /// <summary>Decodes the value of a step, a call, a child or a signal, and reports a type that no longer fits it.</summary>
+    private T Restore<T>(string kind, string name, JsonElement stored)
     {
-        var signal = response.ToSignal<T>();
-        CheckDefaults($"signal {name}", response.Value, signal.Value);
-        return signal;
+        var guard = _execution.Requests.Guard;
+        T value;
+        try
+        {
+            value = JsonCodec.Read<T>(stored, kind switch { "step" => "result", "signal" => "signal", _ => "reply" });
+        }
+        catch (JsonException error) when (kind == "step")
+        {
+            // A handler would take this exception for a failure of the step, which has succeeded.
+            guard.OnUnreadableResult(name, error);
+            throw;
+        }
+        catch (JsonException)
+        {
+            // Another program has written the value, so a handler may expect this exception.
+            guard.OnUnreadableValue(kind switch { "call" => $"reply of the call {name}", "child" => $"result of the child {name}", _ => $"signal {name}" });
+            throw;
+        }
+        // The senders of signals often add fields.
+        if (kind != "signal" && RenamedFields.Find(stored, typeof(T)) is { } field)
+        {
+            guard.OnRenamedField(name, field);
+        }
+        return value;
     }
 
     private static async Task<object?> NoResult(Task body)
@@ -175,13 +200,7 @@ public sealed class WorkflowContext
         Task Compensate(UndoOrder order) => Root.StepAsync(order.Name, attempt => undo(order.Result<T>(), attempt with { StepKey = order.StepKey }));
         Task<object> Attempt(AttemptOrder order) => _execution.NewAttempt(Prefix + name, order).RunAsync(body);
         var step = NewOperation(name, "step", (options ?? new()).Describe(arguments)) with { Attempt = Attempt };
-        var stored = (await _execution.RequestAsync(step, undo is null ? null : Compensate)).Value;
-        var result = JsonCodec.Read<T>(stored, "result");
-        if (RenamedFields.Find(stored, typeof(T)) is { } field)
-        {
-            _execution.Requests.Guard.OnRenamedField(step.Name, field);
-        }
-        return result;
+        return Restore<T>("step", step.Name, (await _execution.RequestAsync(step, undo is null ? null : Compensate)).Value);
     }
 
     private Task<T> WaitAsync<T>(string name, TimeSpan? timeout, Func<WorkflowResponse, T> convert)
@@ -210,7 +229,7 @@ public sealed class WorkflowContext
         Task Compensate(UndoOrder order) => undo(order.Result<T>()) is { } compensation
             ? Root.RequestAsync(order.Name, "call", Describe(compensation))
             : Root.StepAsync(order.Name, _ => Task.CompletedTask);
-        return JsonCodec.Read<T>((await RequestAsync(name, kind, Describe(call), undo is null ? null : Compensate)).Value, "reply");
+        return Restore<T>(kind, Prefix + name, (await RequestAsync(name, kind, Describe(call), undo is null ? null : Compensate)).Value);
     }
 
     private object Describe(ActorCall call) => new
