@@ -1,6 +1,6 @@
 defmodule Callboard.StoredValueTest do
   use ExUnit.Case, async: true
-  alias Callboard.{Error, Run, Test}
+  alias Callboard.{Error, Run, Test, ValueError}
 
   # The modules that a deploy changes. Each test defines them.
   @fare __MODULE__.Fare
@@ -21,6 +21,8 @@ defmodule Callboard.StoredValueTest do
 
     def run(wf, "refuse"), do: step!(wf, :pay, fn -> refuse() end)
 
+    def run(_wf, "fare"), do: struct(Fare)
+
     def run(wf, input) do
       try do
         operation(wf, input)
@@ -37,6 +39,18 @@ defmodule Callboard.StoredValueTest do
       step!(wf, :quote, fares, as: {:map, :string, {:list, {:optional, Fare}}})
     end
 
+    defp operation(wf, "fallback") do
+      # This warning has the same reason, and must not suppress the blocking notice.
+      assert_raise ValueError, fn -> signal!(wf, :note, as: :integer) end
+
+      try do
+        step!(wf, :charge, fn -> struct(Fare) end, as: Fare)
+      rescue
+        ValueError -> step!(wf, :fallback, fn -> send(Callboard.StoredValueTest, :fallback) end)
+      end
+    end
+
+    defp operation(wf, "child result"), do: child!(wf, :fare, Flow, "fare", as: Fare)
     defp operation(wf, "step"), do: run(wf, "refuse")
     defp operation(wf, "child"), do: child!(wf, :order, Flow, "refuse")
     defp operation(wf, "foreign child"), do: child!(wf, :order, "Flow", "refuse")
@@ -56,7 +70,41 @@ defmodule Callboard.StoredValueTest do
     assert [{"FIELD_NOT_RESTORED", message}] =
              deploy(kit, "result", @fare, [off: 30], discount: 0)
 
-    assert message =~ ~s(the step "quote" has the field "off")
+    assert message =~ ~s(the operation "quote" has the field "off")
+  end
+
+  test "a renamed field of a child's result causes a warning", %{kit: kit} do
+    assert [{"FIELD_NOT_RESTORED", message}] =
+             deploy(kit, "child result", @fare, [off: 30], discount: 0)
+
+    assert message =~ ~s(the operation "fare" has the field "off")
+  end
+
+  test "a rescued error of a stored result blocks the run", %{kit: kit} do
+    run = {Flow, "changed"}
+    Process.register(self(), __MODULE__)
+    define(@fare, code: "secret")
+    {:ok, _started} = Run.signal_with_start(run, :note, "text", "fallback")
+    Test.advance(kit, 0)
+    assert [{"VALUE_NOT_RESTORED", ~s(the signal "note" does not fit) <> _}] = warnings(run)
+
+    define(@fare, code: 0)
+
+    {message, log} =
+      ExUnit.CaptureLog.with_log(fn ->
+        :ok = Run.signal(run, :deployed)
+        assert {:error, %Error{reason: "RUN_BLOCKED", message: message}} = Run.result(run)
+        message
+      end)
+
+    assert message =~ ~s(the stored result of the step "charge" does not fit its type)
+    refute message =~ "secret"
+    assert log =~ "result.code"
+
+    define(@fare, code: "")
+    Test.advance(kit, :timer.minutes(10))
+    assert {:ok, _result} = Run.result(run)
+    refute_received :fallback
   end
 
   test "a renamed field of an exception causes a warning", %{kit: kit} do
@@ -114,7 +162,10 @@ defmodule Callboard.StoredValueTest do
 
   defp definition(@fare, defaults) do
     fields =
-      for {name, value} <- defaults, do: {name, type: {:optional, :integer}, default: value}
+      for {name, value} <- defaults do
+        type = if is_binary(value), do: :string, else: :integer
+        {name, type: {:optional, type}, default: value}
+      end
 
     quote(do: use(Callboard.Struct, unquote(fields)))
   end

@@ -107,8 +107,7 @@ defmodule Callboard.Workflow do
         shutdown: shutdown!(own[:shutdown])
       )
 
-    StepResult.check_stored(wf, full_name, response["value"], own[:as])
-    value!(response, own[:as])
+    StepResult.restore!(wf, :step, full_name, response["value"], own[:as])
   end
 
   @doc """
@@ -150,7 +149,8 @@ defmodule Callboard.Workflow do
 
     if response["timed_out"],
       do: :timeout,
-      else: {:ok, value!(response, opts[:as], "signal.#{name}"), sender}
+      else:
+        {:ok, StepResult.restore!(wf, :signal, wait.signal, response["value"], opts[:as]), sender}
   end
 
   @doc """
@@ -254,7 +254,8 @@ defmodule Callboard.Workflow do
     metadata = Request.metadata(opts[:metadata], "metadata")
     call = Map.merge(call, %{system: opts[:system], metadata: metadata})
     undo = opts[:undo] && (&undo_call(wf, &1, opts))
-    wf |> request!(name, %{kind => call}, [undo: undo] ++ request_opts) |> value!(opts[:as])
+    response = request!(wf, name, %{kind => call}, [undo: undo] ++ request_opts)
+    StepResult.restore!(wf, kind, "#{wf.prefix}#{name}", response["value"], opts[:as])
   end
 
   defp undo_call(wf, order, opts) do
@@ -301,10 +302,8 @@ defmodule Callboard.Workflow do
     Execution.request!(wf, fields, opts)
   end
 
-  defp result!(order, type), do: if(order["completed"], do: value!(order, type))
-
-  defp value!(response, type, root \\ "result"),
-    do: JSON.load!(response["value"], root, type || :any)
+  defp result!(order, type),
+    do: if(order["completed"], do: JSON.load!(order["value"], "result", type || :any))
 
   defp shutdown!(:infinity), do: :infinity
   defp shutdown!(time), do: duration!(time || @shutdown)

@@ -55,6 +55,13 @@ defmodule Callboard.Workflow.Execution do
     :ok
   end
 
+  @doc "Blocks the run. It waits for the scheduler, so that no later request can overtake it."
+  @spec block(Workflow.t(), String.t(), String.t()) :: :ok
+  def block(%{current_proxy?: true} = wf, reason, message),
+    do: notify!(wf, %{notice: %{reason: reason, message: message, blocks: true}})
+
+  def block(_wf, _reason, _message), do: :ok
+
   @doc "Runs `fun` once for each key, and gives every caller its outcome."
   @spec once!(Workflow.t(), term(), (-> term())) :: term()
   def once!(wf, key, fun), do: Branch.await!(%Branch{wf: wf, pid: call(wf, {:once, key, fun})})

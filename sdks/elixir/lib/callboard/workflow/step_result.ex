@@ -1,12 +1,36 @@
 defmodule Callboard.Workflow.StepResult do
   @moduledoc false
-  # Warns if the function does not receive the result that its step has returned.
+  # Reports that the function does not receive a step's result, or another operation's value.
 
-  alias Callboard.{JSON.Object, Struct, Workflow}
+  alias Callboard.{JSON, JSON.Object, Struct, Turn, Workflow}
   alias Callboard.Workflow.Execution
 
   # The elements of a collection have the same type, so a sample limits the cost of each replay.
   @elements_max 100
+
+  @subjects %{
+    step: "the stored result of the step",
+    call: "the reply of the call",
+    child: "the result of the child",
+    signal: "the signal"
+  }
+
+  @doc "Decodes the value of an operation, and reports a type that no longer fits it."
+  @spec restore!(Workflow.t(), atom(), String.t(), term(), Struct.type() | nil) :: term()
+  def restore!(wf, kind, name, json, type) do
+    JSON.load!(json, if(kind == :signal, do: "signal.#{name}", else: "result"), type || :any)
+  rescue
+    error ->
+      # Callers can read notices, so they omit the exception, which may quote the value.
+      finding = "#{@subjects[kind]} #{inspect(name)} does not fit its type"
+      report_unfit(wf, kind, finding, Exception.format(:error, error, __STACKTRACE__))
+      reraise error, __STACKTRACE__
+  else
+    value ->
+      # The senders of signals often add fields.
+      if kind != :signal, do: check_stored(wf, name, json, type)
+      value
+  end
 
   @doc "Checks the value that the body of `step` has returned."
   @spec check_returned(Workflow.t(), String.t(), term(), Struct.type() | nil) :: :ok
@@ -25,17 +49,31 @@ defmodule Callboard.Workflow.StepResult do
 
   @doc "Checks the stored JSON tree against the type that the current code declares."
   @spec check_stored(Workflow.t(), String.t(), term(), Struct.type() | nil) :: :ok
-  def check_stored(wf, step, json, type) do
+  def check_stored(wf, operation, json, type) do
     with {module, field} <- type && renamed(type, json) do
       message =
-        "the stored result of the step #{inspect(step)} has the field #{inspect(field)}, which " <>
-          "#{inspect(module)} no longer reads, and lacks another field; if you have renamed " <>
-          "the field, declare the old name too until this run has finished"
+        "the stored result of the operation #{inspect(operation)} has the field " <>
+          "#{inspect(field)}, which #{inspect(module)} no longer reads, and lacks another field; " <>
+          "if you have renamed the field, declare the old name too until this run has finished"
 
       Execution.warn(wf, "FIELD_NOT_RESTORED", message)
     end
 
     :ok
+  end
+
+  # A handler would take the exception for a failure of the step, which has succeeded.
+  defp report_unfit(wf, :step, finding, trace) do
+    label = "#{finding}, so a replay of the run #{inspect(wf.id)}"
+    Turn.log_exception(label, %{"stack_trace" => trace})
+    message = "#{finding} (see the host's log); deploy code that can read it"
+    Execution.block(wf, "VALUE_NOT_RESTORED", message)
+  end
+
+  # Another program has written the value, so a handler may expect the exception.
+  defp report_unfit(wf, _kind, finding, _trace) do
+    message = "#{finding}; if a deploy has changed that type, the run may have taken another path"
+    Execution.warn(wf, "VALUE_NOT_RESTORED", message)
   end
 
   defp pairs?([{_key, _value} | _]), do: true
