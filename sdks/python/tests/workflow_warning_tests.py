@@ -3,16 +3,27 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import inspect
 import re
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
+from datetime import timedelta
 from typing import Any
 
 import pytest
 from pydantic import AliasChoices, BaseModel, Field, PrivateAttr
 
-from callboard import ActorError, CallError, Code, RetryPolicy, Workflow, workflow
+from callboard import (
+    ActorError,
+    CallError,
+    Code,
+    PayloadError,
+    RetryPolicy,
+    Signal,
+    Workflow,
+    workflow,
+)
 from callboard.testing import TestNode
 from real_node import binary
 
@@ -326,3 +337,69 @@ async def a_renamed_field_of_a_stored_result_is_reported(
         warnings = (await run.status()).get("warnings", [])
     found = [(one["reason"], "'charge_id'" in one["message"]) for one in warnings]
     assert found == [("FIELD_NOT_RESTORED", True)] * (deployed is RenamedCharge)
+
+
+async def a_renamed_field_of_a_childs_result_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("CALLBOARD", str(binary()))
+
+    @workflow(name="charge")
+    async def old(wf: Workflow, _: None) -> Charge:
+        return Charge("c1")
+
+    @workflow(name="charge")
+    async def renamed(wf: Workflow, _: None) -> RenamedCharge:
+        return RenamedCharge()
+
+    @workflow
+    async def pay(wf: Workflow, _: None) -> None:
+        await wf.child("card", renamed)
+
+    async with TestNode(pay, old) as node:
+        run = pay.ref(node.client, "r")
+        await run.run()
+        [warning] = (await run.status())["warnings"]
+    assert warning["reason"] == "FIELD_NOT_RESTORED"
+    assert "operation 'card' has the field 'charge_id'" in warning["message"]
+
+
+async def a_caught_error_of_a_stored_result_blocks_the_run(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setenv("CALLBOARD", str(binary()))
+    fallbacks: list[None] = []
+
+    def charging(kind: Any) -> Any:
+        @workflow(signals=[Signal("note", int), Signal("go")])
+        async def pay(wf: Workflow, _: None) -> None:
+            # This warning has the same reason, and must not suppress the blocking notice.
+            with contextlib.suppress(PayloadError):
+                await wf.signal("note")
+            try:
+                await wf.step("charge", lambda: "secret", returns=kind)
+            except Exception:
+                await wf.step("fallback", lambda: fallbacks.append(None))
+            await wf.signal("go")
+
+        return pay
+
+    pay = charging(str)
+    async with TestNode(pay) as node:
+        run = pay.ref(node.client, "r")
+        await run.start()
+        await run.signal(Signal("note", str), "text")
+        await node.settle()
+        [warning] = (await run.status())["warnings"]
+        assert warning["reason"] == "VALUE_NOT_RESTORED"
+        assert warning["message"].startswith("the signal 'note' does not fit its type")
+
+        await node.deploy(charging(int))
+        await run.signal("go")
+        with pytest.raises(CallError, match=r"RUN_BLOCKED.*step 'charge' does not fit") as blocked:
+            await run.result()
+        assert "secret" not in str(blocked.value)
+        assert "PayloadError" in caplog.text
+
+        await node.deploy(pay)
+        await node.advance(timedelta(minutes=10))
+        await run.result()
+    assert not fallbacks

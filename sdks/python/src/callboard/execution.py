@@ -247,6 +247,13 @@ class Execution:
             self._warnings.add(reason)
             self._send(pb.WorkflowRequest(notice=pb.WorkflowNotice(reason=reason, message=message)))
 
+    def block(self, reason: str, message: str) -> None:
+        """Blocks the run, even if it already has a warning of this kind."""
+        if self._number:
+            notice = pb.WorkflowNotice(reason=reason, message=message, blocks=True)
+            self._send(pb.WorkflowRequest(notice=notice))
+            self._is_blocked = True
+
     def _check_branch(self, request: pb.WorkflowRequest) -> None:
         """Reports a request that a replay may not repeat, before it is sent."""
         if not self._branches.is_running:
@@ -270,9 +277,7 @@ class Execution:
         effect = f"cancelled {request.name!r}" if kind == "abandon" else "decided a race"
         message = f"{wait} has {effect}; {foreignwaits.ADVICE}"
         if self._number:
-            notice = pb.WorkflowNotice(reason="FOREIGN_WAIT", message=message, blocks=True)
-            self._send(pb.WorkflowRequest(notice=notice))
-            self._is_blocked = True
+            self.block("FOREIGN_WAIT", message)
         elif kind == "abandon":
             finish, result = describe_failure(RuntimeError(message))
             response = self._start(_Operation(pb.WorkflowRequest(finish=finish)))

@@ -1,13 +1,26 @@
-"""Stores and reads the result of a workflow's step."""
+"""Stores the result of a workflow's step, and reads the values of all operations."""
 
 from __future__ import annotations
 
-from typing import Any
+from collections.abc import Callable
+from typing import Any, TypeVar
 
+from . import logs
 from .execution import Execution
 from .protocol.callboard.type.v1.type_pb2 import Payload
 from .stepvalues import StepCodec
 from .unstablefields import find_changed
+
+T = TypeVar("T")
+
+LOG = logs.logger("callboard.host")
+
+_SUBJECTS = {
+    "step": "the stored result of step",
+    "call": "the reply of call",
+    "child": "the result of child",
+    "signal": "the signal",
+}
 
 
 class StepResult:
@@ -43,12 +56,42 @@ class StepResult:
 
     def decode(self, payload: Payload) -> Any:
         """Raises `PayloadError`."""
-        value = self.codec.decode(payload)
-        if not self._is_new and (field := self.codec.renamed_field(payload, value)):
-            self._execution.warn(
-                "FIELD_NOT_RESTORED",
-                f"the stored result of step {self._name!r} has the field {field!r}, which its type "
-                "no longer reads, and lacks another field; if you have renamed the field, keep the "
-                "old one until its runs have finished, or give a Pydantic field an alias",
-            )
-        return value
+        detector = None if self._is_new else self.codec
+        return restore(self._execution, "step", self._name, payload, self.codec.decode, detector)
+
+
+def restore(
+    execution: Execution,
+    kind: str,
+    name: str,
+    payload: Payload,
+    decode: Callable[[Payload], T],
+    detector: StepCodec | None = None,
+) -> T:
+    """Decodes the value of an operation, and reports a type that no longer fits it. `detector`
+    looks for a renamed field.
+    """
+    try:
+        value = decode(payload)
+    except Exception:
+        # Callers can read notices, so they omit the exception, which may quote the value.
+        finding = f"{_SUBJECTS[kind]} {name!r} does not fit its type"
+        if kind == "step":
+            # A handler would take this exception for a failure of the step, which has succeeded.
+            run = execution.actor
+            LOG.exception("%s, in run %r of %s", finding, run.key, run.type)
+            advice = "(see the host's log); deploy code that can read it"
+            execution.block("VALUE_NOT_RESTORED", f"{finding} {advice}")
+        else:
+            # Another program has written the value, so a handler may expect this exception.
+            advice = "if a deploy has changed that type, the run may have taken another path"
+            execution.warn("VALUE_NOT_RESTORED", f"{finding}; {advice}")
+        raise
+    if detector is not None and (field := detector.renamed_field(payload, value)):
+        execution.warn(
+            "FIELD_NOT_RESTORED",
+            f"the stored result of operation {name!r} has the field {field!r}, which its type no "
+            "longer reads, and lacks another field; if you have renamed the field, keep the old "
+            "one until its runs have finished, or give a Pydantic field an alias",
+        )
+    return value

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, NoReturn, TypeVar, overload
 
 from . import errorclasses
 from .actor import default_codec
-from .codec import Codec, ReplyCodec, any_payload
+from .codec import Codec, JsonCodec, ReplyCodec, any_payload
 from .declarations import CallHistory, Tool
 from .decorators import annotation
 from .definition import ActionDef, Rep, Req, RetryPolicy
@@ -26,8 +26,8 @@ from .protocol.callboard.type.v1.type_pb2 import Payload
 from .racebranches import RaceBranch
 from .ref import Call, CallOptions, JsonRef
 from .sideeffects import fill_target
-from .stepresults import StepResult
-from .stepvalues import fingerprint
+from .stepresults import StepResult, restore
+from .stepvalues import StepCodec, fingerprint
 from .streams import StreamType, stream_name
 from .streamwriter import StreamWriter
 from .times import millis, to_millis
@@ -126,7 +126,8 @@ class Workflow:
         if not callable(body):
             raise TypeError(f"step {name!r} needs a function; write `lambda:` before the call")
         execution = self._execution
-        result = StepResult(name, options.get("returns") or _result_type(body), execution)
+        kind = options.get("returns") or _result_type(body)
+        result = StepResult(self._prefix + name, kind, execution)
         step = pb.StepOperation(
             retry=options.get("retry", RetryPolicy()).to_proto(),
             timeout_ms=millis(options.get("timeout", 0)),
@@ -179,7 +180,8 @@ class Workflow:
         if response.HasField("timed_out"):
             return None
         subject = f"the signal {declared.name!r}"
-        value = self._execution.decode(declared.codec, response.value, subject)
+        decode = functools.partial(self._execution.decode, declared.codec, subject=subject)
+        value = restore(self._execution, "signal", declared.name, response.value, decode)
         return Received(value, response.sender or None)
 
     def write_stream(self, stream_type: StreamType | str, key: str) -> StreamWriter:
@@ -295,7 +297,9 @@ class Workflow:
             self._execution.compensations[self._prefix + name] = compensate
         fields = {kind: self._encode_call(call), "has_undo": undo is not None}
         response = await self._request(name, None, **fields)
-        return self._execution.decode(codec, response.value, f"the result of {name!r}")
+        decode = functools.partial(self._execution.decode, codec, subject=f"the result of {name!r}")
+        detector = StepCodec(codec.value_type) if isinstance(codec, JsonCodec) else None
+        return restore(self._execution, kind, self._prefix + name, response.value, decode, detector)
 
     def _encode_call(self, call: Call[Any]) -> pb.CallOperation:
         if other := call.describe().options.keys() - {"metadata"}:
