@@ -353,6 +353,20 @@ def test_a_fork_cannot_keep_a_step_that_its_source_is_going_to_undo(app, key):
     assert app.run().call("fork", request)["repeats"] == ["b"]
 
 
+def test_a_retried_run_can_be_forked_before_an_operation_that_its_failure_had_stopped(app):
+    run = app.start(parallel([version(v1=[step("a", fail="NO")], v2=[step("a")])], [signal("go")]))
+    run.reaches("failed")
+    app.deploy("v2")
+    run.call("retry")
+    eventually(lambda: run.names() == ["a", "a"])
+    run.suspends("go").signal("go", 1)
+    run.result()
+    fork = app.run()
+    fork.call("fork", {"from": run.id, "before": "go"})
+    fork.signal("go", 2)
+    assert (fork.result(), fork.names()) == ([[[[None]], [2]]], [])
+
+
 def test_a_fork_names_the_steps_that_have_no_outcome(app, key):
     run = app.start(step("a"), step("b", until=key)).waits("b", "running")
     for _ in range(2):

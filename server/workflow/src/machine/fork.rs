@@ -47,9 +47,8 @@ pub fn fork(
     };
     let scope = format!("{before}/");
     let is_cut = |name: &str| name == before || name.starts_with(&scope);
-    let recorded = journal.iter().position(|it| it.kind.is_some() && is_cut(&it.name));
     let is_pending = pending.iter().any(|it| is_cut(&it.name));
-    let Some(cut) = recorded.or(is_pending.then_some(journal.len())) else {
+    let Some(cut) = find_cut(&journal, is_cut, is_pending) else {
         return refuse(
             "no operation has this name; `callboard workflows describe` shows the timeline".into(),
         );
@@ -103,6 +102,24 @@ pub fn fork(
     cx.changes.entries = journal;
     cx.record(Entry { name: source.to_owned(), ..Entry::new(Event::Forked) });
     Ok((Run::load(state), repeats))
+}
+
+/// Returns the number of entries to copy. An operation that a failure has stopped counts from where a retry repeats it.
+fn find_cut(journal: &[Entry], is_cut: impl Fn(&str) -> bool, is_pending: bool) -> Option<usize> {
+    let mut is_failing = false;
+    let mut stopped = None;
+    for (at, entry) in journal.iter().enumerate() {
+        match entry.event {
+            Event::Failing => is_failing = true,
+            Event::Retried => is_failing = false,
+            _ if entry.kind.is_none() || !is_cut(&entry.name) => {}
+            _ if is_failing && entry.abandoned && entry.error.is_some() => {
+                stopped = stopped.or(Some(at))
+            }
+            _ => return Some(at),
+        }
+    }
+    is_pending.then_some(journal.len()).or(stopped)
 }
 
 /// Lists the operations that follow the copied entries, except the losers of the races among those entries.
