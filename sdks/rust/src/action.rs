@@ -44,7 +44,9 @@ impl<A, R> Action<A, R> {
     /// Describes a call to the actor with this key. The key of a named actor or a pool is `""`.
     pub fn to(self, key: &str, argument: &A) -> Call<R> {
         let payload = self.argument.encoder.encode("argument", argument);
-        Call::new([self.actor_type, key, self.name], payload, self.reply.decoder)
+        let mut call = Call::new([self.actor_type, key, self.name], payload, self.reply.decoder);
+        call.reply_encoder = Some(self.reply.encoder);
+        call
     }
 
     /// Describes a run of the declared query that has this name and these types.

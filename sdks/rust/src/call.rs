@@ -23,11 +23,13 @@ pub struct Call<R> {
     request: InvokeRequest,
     pub(crate) payload: Result<Payload>,
     pub(crate) reply: Decoder<R>,
+    /// Lets a workflow check that the reply's type reads its fields.
+    pub(crate) reply_encoder: Option<Encoder<R>>,
 }
 
 impl<R> Clone for Call<R> {
     fn clone(&self) -> Self {
-        Self { request: self.request.clone(), payload: self.payload.clone(), reply: self.reply }
+        Self { request: self.request.clone(), payload: self.payload.clone(), ..*self }
     }
 }
 
@@ -76,6 +78,7 @@ impl<R> Call<R> {
             request: InvokeRequest { actor, action, ..InvokeRequest::default() },
             payload,
             reply,
+            reply_encoder: None,
         }
     }
 

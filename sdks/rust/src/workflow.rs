@@ -35,7 +35,7 @@ use serde::Serialize;
 use self::{
     attempt::check_outside_step,
     execution::{Compensation, Execution},
-    values::{decode_received, payload_of},
+    values::{ResultType, decode_signal, payload_of},
 };
 pub use self::{
     attempt::{Attempt, StepContext},
@@ -45,11 +45,7 @@ pub use self::{
     step::Step,
 };
 use crate::{
-    Call, Codec, Error, Payload, Result,
-    codec::{Decoder, Encoder},
-    raw::BoxFuture,
-    streams::StreamType,
-    time,
+    Call, Codec, Error, Payload, Result, codec::Encoder, raw::BoxFuture, streams::StreamType, time,
 };
 
 /// The operations of a run. Each needs a name that is unique within the run, and stops if its future is dropped.
@@ -114,7 +110,7 @@ impl<'a> Workflow<'a> {
     /// Waits for a signal. The operation has the signal's name, so use a scope to wait for it again.
     pub async fn signal<T>(&self, signal: Signal<'_, T>) -> Result<T> {
         let payload = payload_of(self.wait(signal.name, None).await?);
-        decode_received(self.execution, "signal", signal.codec, &payload)
+        decode_signal(self.execution, signal.name, signal.codec, &payload)
     }
 
     /// Like [`signal`](Self::signal), but returns `None` after the timeout.
@@ -138,7 +134,8 @@ impl<'a> Workflow<'a> {
         if matches!(response.response, Some(Response::TimedOut(_))) {
             return Ok(None);
         }
-        let value = decode_received(self.execution, "signal", signal.codec, &payload_of(response))?;
+        let value =
+            decode_signal(self.execution, signal.name, signal.codec, &payload_of(response))?;
         Ok(Some((value, sender)))
     }
 
@@ -155,7 +152,7 @@ impl<'a> Workflow<'a> {
 
     /// Calls an actor, and waits for its reply. A durable actor applies the call exactly once.
     pub fn call<R>(&self, name: &str, call: Call<R>) -> WorkflowCall<'a, R> {
-        let reply = call.reply;
+        let reply = ResultType { decoder: call.reply, encoder: call.reply_encoder, is_own: false };
         let request = call.into_operation().map(|call| self.describe(name, Request::Call(call)));
         WorkflowCall { execution: self.execution, request, reply, undo: None }
     }
@@ -176,7 +173,8 @@ impl<'a> Workflow<'a> {
         let request = workflow.start(id, input).into_operation().map(|start| {
             self.describe(name, Request::Child(CallOperation { action: String::new(), ..start }))
         });
-        let reply = workflow.result.decoder;
+        let Codec { decoder, encoder } = workflow.result;
+        let reply = ResultType { decoder, encoder: Some(encoder), is_own: false };
         WorkflowCall { execution: self.execution, request, reply, undo: None }
     }
 
@@ -257,7 +255,7 @@ impl<'a> Workflow<'a> {
 pub struct WorkflowCall<'a, R> {
     execution: &'a Execution,
     request: Result<WorkflowRequest>,
-    reply: Decoder<R>,
+    reply: ResultType<R>,
     undo: Option<Compensation>,
 }
 
@@ -275,7 +273,7 @@ impl<R: Send + 'static> WorkflowCall<'_, R> {
         mut self,
         undo: impl FnOnce(Option<R>) -> Option<Call<U>> + Send + 'static,
     ) -> Self {
-        let reply = self.reply;
+        let reply = self.reply.decoder;
         let mut undo = Some(undo);
         let mut call = Ok(None);
         self.undo = Some(Box::new(move |wf, operation| {
@@ -301,8 +299,10 @@ impl<'a, R: 'a> IntoFuture for WorkflowCall<'a, R> {
 
     fn into_future(self) -> Self::IntoFuture {
         async move {
-            let response = self.execution.request(self.request?, self.undo).await?;
-            self.reply.decode("value", &payload_of(response))
+            let request = self.request?;
+            let name = request.name.clone();
+            let response = self.execution.request(request, self.undo).await?;
+            self.reply.decode(self.execution, &name, &payload_of(response))
         }
         .boxed()
     }

@@ -4,6 +4,7 @@ use std::panic::Location;
 
 use callboard_proto::host::v1::WorkflowNotice;
 
+const ERROR_NOT_RESTORED: &str = "ERROR_NOT_RESTORED";
 const FIELD_NOT_RESTORED: &str = "FIELD_NOT_RESTORED";
 const FOREIGN_WAIT: &str = "FOREIGN_WAIT";
 const NATIVE_CONCURRENCY: &str = "NATIVE_CONCURRENCY";
@@ -12,6 +13,7 @@ const STEP_NOT_AWAITED: &str = "STEP_NOT_AWAITED";
 const STEP_NOT_POLLED: &str = "STEP_NOT_POLLED";
 const UNREAD_EXCEPTION: &str = "UNREAD_EXCEPTION";
 const UNSTABLE_DEFAULT: &str = "UNSTABLE_DEFAULT";
+const VALUE_NOT_RESTORED: &str = "VALUE_NOT_RESTORED";
 
 pub(super) fn describe_foreign(function: &str) -> String {
     format!(
@@ -43,8 +45,9 @@ pub(super) fn hidden_wait(function: &str) -> WorkflowNotice {
 
 pub(super) fn changing_order(function: &str) -> WorkflowNotice {
     let message = format!(
-        "{function} polls its branches in a changing order, as tokio::join!, try_join! and select! do without `biased;`, \
-         so a replay may run them in another order; use `biased;`, futures::join! or `race`"
+        "{function} polls its branches in a changing order, as futures::stream::select does, and tokio::join!, \
+         try_join! and select! without `biased;`. A replay may run them in another order; use `biased;`, futures::join! or \
+         `race`"
     );
     warning(NATIVE_CONCURRENCY, message)
 }
@@ -104,12 +107,31 @@ pub(super) fn dropped_clean_up(name: &str) -> WorkflowNotice {
     warning(STEP_NOT_AWAITED, message)
 }
 
-pub(super) fn renamed_field(step: &str, field: &str) -> WorkflowNotice {
+pub(super) fn renamed_field(name: &str, field: &str) -> WorkflowNotice {
     let message = format!(
-        "the stored result of the step {step:?} has the field {field:?}, which its type no longer reads, and lacks another \
+        "the stored result of {name:?} has the field {field:?}, which its type no longer reads, and lacks another \
          field; if you have renamed the field, read the old name too, with #[serde(alias)]"
     );
     warning(FIELD_NOT_RESTORED, message)
+}
+
+pub(super) fn unfit_value(name: &str, blocks: bool) -> WorkflowNotice {
+    let advice = match blocks {
+        true => "deploy code that can read it",
+        false => "if a deploy has changed that type, the run may have taken another path",
+    };
+    let message = format!(
+        "the stored value of {name:?} does not fit its type, and the host's log has the cause; {advice}"
+    );
+    WorkflowNotice { blocks, ..warning(VALUE_NOT_RESTORED, message) }
+}
+
+pub(super) fn missed_error_data(stored_type: &str) -> WorkflowNotice {
+    let message = format!(
+        "an error from another build has data of the type {stored_type}, which the function has not recognised; if you \
+         have renamed or changed that type, read the old one too"
+    );
+    warning(ERROR_NOT_RESTORED, message)
 }
 
 pub(super) fn unstable_default(subject: &str, field: &str) -> WorkflowNotice {

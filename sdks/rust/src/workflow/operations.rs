@@ -371,6 +371,9 @@ impl Drop for Operation<'_> {
             state.overtaken = Some(request.name.clone());
         }
         state.outbox.notify(&request.name, Request::Abandon(WorkflowEmpty {}));
+        if matches!(request.request, Some(Request::Permit(_))) {
+            state.outbox.release(&request.name);
+        }
         if response.as_ref().is_some_and(is_attempt) {
             state.outbox.notify(&request.name, Request::Report(aborted()));
         } else if let Some(Response::Error(error)) = response.and_then(|it| it.response) {

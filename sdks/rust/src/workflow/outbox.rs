@@ -2,7 +2,9 @@
 
 use std::collections::{HashMap, HashSet};
 
-use callboard_proto::host::v1::{WorkflowNotice, WorkflowRequest, workflow_request::Request};
+use callboard_proto::host::v1::{
+    WorkflowEmpty, WorkflowNotice, WorkflowRequest, workflow_request::Request,
+};
 
 use crate::{
     Result,
@@ -82,6 +84,13 @@ impl Outbox {
     pub(super) fn pause(&mut self, name: &str, is_paused: bool) {
         if self.turn.supports_updates() {
             self.notify(name, Request::Pause(is_paused));
+        }
+    }
+
+    /// Returns a permit that may already be on its way to the function.
+    pub(super) fn release(&mut self, name: &str) {
+        if self.turn.supports_updates() {
+            self.notify(name, Request::Release(WorkflowEmpty {}));
         }
     }
 

@@ -16,6 +16,7 @@ use tokio::task::{
 };
 
 use super::{
+    error_data::find_missed,
     execution::Execution,
     notices,
     operations::Selection,
@@ -165,11 +166,17 @@ impl<'a> Scheduler<'a> {
     }
 
     fn poll(&mut self) {
+        if self.output.is_some() {
+            return;
+        }
+        let Execution { operations, wakes, .. } = self.execution;
         let cx = &mut Context::from_waker(&self.waker);
-        if self.output.is_none()
-            && let Poll::Ready(output) =
-                self.execution.wakes.attribute(Cause::Own, || self.function.as_mut().poll(cx))
-        {
+        let (polled, missed) =
+            find_missed(|| wakes.attribute(Cause::Own, || self.function.as_mut().poll(cx)));
+        if let Some(stored_type) = missed {
+            operations.warn(notices::missed_error_data(&stored_type));
+        }
+        if let Poll::Ready(output) = polled {
             self.output = Some(output);
         }
     }

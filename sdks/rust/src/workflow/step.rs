@@ -22,7 +22,7 @@ use super::{
     execution::{Compensation, is_stop},
     launcher::{Create, Launcher},
     notices,
-    values::{decode_result, payload_of},
+    values::{ResultType, payload_of},
 };
 use crate::{
     ActionResult, Codec, Error, Payload, Result, RetryPolicy,
@@ -176,8 +176,9 @@ impl<'a, T: Send + 'static> Step<'a, T> {
         let name = request.name.clone();
         let execution = self.wf.execution;
         let operation = execution.begin(request, self.undo.take())?;
-        let codec = self.codec;
-        let decode = |response| decode_result(execution, &name, codec, &payload_of(response));
+        let Codec { decoder, encoder } = self.codec;
+        let result = ResultType { decoder, encoder: Some(encoder), is_own: true };
+        let decode = |response| result.decode(execution, &name, &payload_of(response));
         let launcher = Launcher {
             name: name.clone(),
             operation: operation.id,

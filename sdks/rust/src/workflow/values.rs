@@ -3,7 +3,11 @@
 use callboard_proto::host::v1::{WorkflowResponse, workflow_response::Response};
 
 use super::{execution::Execution, notices};
-use crate::{Codec, Payload, Result, tree::Tree};
+use crate::{
+    Codec, Error, Payload, Result,
+    codec::{Decoder, Encoder},
+    tree::Tree,
+};
 
 /// Returns the value of an operation, which is empty if it has none.
 pub(super) fn payload_of(response: WorkflowResponse) -> Payload {
@@ -13,21 +17,46 @@ pub(super) fn payload_of(response: WorkflowResponse) -> Payload {
     }
 }
 
-/// Decodes the result of a step, and warns of a field that a deploy has probably renamed.
-pub(super) fn decode_result<T>(
+/// The type of the result of a step, a call or a child.
+pub(super) struct ResultType<T> {
+    pub(super) decoder: Decoder<T>,
+    pub(super) encoder: Option<Encoder<T>>,
+    /// A step has written its result itself, so an unreadable one cannot be an error that the function expects.
+    pub(super) is_own: bool,
+}
+
+impl<T> ResultType<T> {
+    /// Decodes a result. Reports one that does not fit, and a field that a deploy has probably renamed.
+    pub(super) fn decode(&self, execution: &Execution, name: &str, payload: &Payload) -> Result<T> {
+        let value = self.decoder.decode("value", payload);
+        let value = value.inspect_err(|error| report_unfit(execution, name, error, self.is_own))?;
+        if payload.data.contains(&b'{')
+            && let Some((stored, current)) =
+                self.encoder.and_then(|it| compare(it, payload, &value))
+            && let Some(field) = find_renamed(&stored, &current)
+        {
+            execution.operations.warn(notices::renamed_field(name, field));
+        }
+        Ok(value)
+    }
+}
+
+/// Decodes the value of the signal that the wait `name` has received.
+pub(super) fn decode_signal<T>(
     execution: &Execution,
-    step: &str,
+    name: &str,
     codec: Codec<T>,
     payload: &Payload,
 ) -> Result<T> {
-    let value = codec.decode(payload)?;
-    if payload.data.contains(&b'{')
-        && let Some((stored, current)) = compare(codec, payload, &value)
-        && let Some(field) = find_renamed(&stored, &current)
-    {
-        execution.operations.warn(notices::renamed_field(step, field));
-    }
-    Ok(value)
+    let value = decode_received(execution, "signal", codec, payload);
+    value.inspect_err(|error| report_unfit(execution, name, error, false))
+}
+
+/// The function may handle the error like a failure of the operation. Callers can read notices, so only the log has it.
+fn report_unfit(execution: &Execution, name: &str, error: &Error, blocks: bool) {
+    let run = &execution.turn.actor().key;
+    tracing::warn!(run, operation = name, %error, "a stored value does not fit its type");
+    execution.operations.warn(notices::unfit_value(name, blocks));
 }
 
 /// Decodes the input or a signal, and warns of a default that differs each time, such as a random id.
@@ -38,9 +67,9 @@ pub(super) fn decode_received<T>(
     payload: &Payload,
 ) -> Result<T> {
     let value = codec.decoder.decode(subject, payload)?;
-    if let Some((stored, first)) = compare(codec, payload, &value)
+    if let Some((stored, first)) = compare(codec.encoder, payload, &value)
         && let Ok(again) = codec.decode(payload)
-        && let Some((_, second)) = compare(codec, payload, &again)
+        && let Some((_, second)) = compare(codec.encoder, payload, &again)
         && let Some(field) = find_generated(&stored, &first, &second)
     {
         execution.operations.warn(notices::unstable_default(subject, field));
@@ -49,11 +78,11 @@ pub(super) fn decode_received<T>(
 }
 
 /// Returns the stored JSON and that of the decoded value, if they differ.
-fn compare<T>(codec: Codec<T>, payload: &Payload, value: &T) -> Option<(Tree, Tree)> {
-    if !codec.encoder.message.is_empty() {
+fn compare<T>(encoder: Encoder<T>, payload: &Payload, value: &T) -> Option<(Tree, Tree)> {
+    if !encoder.message.is_empty() {
         return None;
     }
-    let current = (codec.encoder.write)("value", value).ok().filter(|it| *it != payload.data)?;
+    let current = (encoder.write)("value", value).ok().filter(|it| *it != payload.data)?;
     let stored = if payload.data.is_empty() { b"null".as_slice() } else { &payload.data };
     Tree::parse(stored).ok().zip(Tree::parse(&current).ok())
 }

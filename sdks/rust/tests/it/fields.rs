@@ -1,6 +1,6 @@
 //! Fields that a replay reads differently than the first execution get a warning.
 
-use std::collections::HashSet;
+use std::{collections::HashSet, time::Duration};
 
 use callboard::{
     ActionResult,
@@ -85,6 +85,46 @@ async fn a_renamed_field_of_a_stored_result_is_reported() {
     );
     assert_eq!(after(charging::<Aliased>()).await, "");
     assert_eq!(after(charging::<Extended>()).await, "");
+}
+
+#[tokio::test]
+async fn a_renamed_field_of_a_childs_result_is_reported() {
+    async fn flow(wf: Workflow<'_>, input: Value) -> ActionResult<Value> {
+        if input == "child" {
+            return Ok(json!({"charge_id": "c1"}));
+        }
+        wf.child("child", WorkflowRef::<Value, Renamed>::json("Flow"), "", &json!("child")).await?;
+        wf.signal(GO).await?;
+        Ok(Value::Null)
+    }
+    let workflow = || WorkflowType::new(WorkflowRef::json("Flow"), flow);
+    let found = warnings(workflow(), workflow(), [json!(0), json!(0)]).await;
+    assert!(found.starts_with("FIELD_NOT_RESTORED") && found.contains("charge_id"), "{found}");
+}
+
+#[tokio::test]
+async fn a_stored_result_that_no_longer_fits_is_not_handled_as_a_failed_step() {
+    async fn flow<T: Serialize + DeserializeOwned + Default + Send + 'static>(
+        wf: Workflow<'_>,
+        _: Value,
+    ) -> ActionResult<String> {
+        let card = wf.step("card", |_| async { Ok(T::default()) }).await;
+        wf.signal(GO).await?;
+        Ok(if card.is_ok() { "receipt" } else { "invoice" }.to_owned())
+    }
+    const PAY: WorkflowRef<Value, String> = WorkflowRef::json("Flow");
+    let old = || host(log()).workflow(WorkflowType::new(PAY, flow::<u32>));
+    let mut node = start(old()).await;
+    let client = node.client().clone();
+    let run = client.workflow(PAY, "r");
+    run.start(&json!(0)).await.unwrap();
+    node.settle().await.unwrap();
+    node.deploy(host(log()).workflow(WorkflowType::new(PAY, flow::<String>))).await.unwrap();
+    run.signal(GO, &json!(0)).await.unwrap();
+    assert_eq!(run.result().await.unwrap_err().metadata()["cause"], "VALUE_NOT_RESTORED");
+    node.deploy(old()).await.unwrap();
+    node.advance(Duration::from_mins(10)).await.unwrap();
+    assert_eq!(run.result().await.unwrap(), "receipt");
 }
 
 #[tokio::test]
