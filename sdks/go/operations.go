@@ -138,6 +138,9 @@ func (q *requestTable) abandonCancelled(isRepeatable bool) {
 			q.post(&hostv1.WorkflowRequest{Name: o.request.Name, Request: &hostv1.WorkflowRequest_Abandon{Abandon: new(hostv1.WorkflowEmpty)}})
 		}
 		if isRepeatable && o.branch.IsCancelled() {
+			if o.request.GetPermit() != nil && q.turn.hasUpdates() { // the permit may already be on its way
+				q.post(&hostv1.WorkflowRequest{Name: o.request.Name, Request: &hostv1.WorkflowRequest_Release{Release: new(hostv1.WorkflowEmpty)}})
+			}
 			q.complete(o, o.stopped())
 		}
 	}

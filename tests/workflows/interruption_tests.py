@@ -9,6 +9,7 @@ from lossy_relay import LossyRelay
 from processes import TIMEOUT, eventually, kill_tree
 from programs import (
     DAY,
+    HOUR,
     call,
     catch,
     caught,
@@ -236,6 +237,29 @@ def test_parallel_waits_receive_a_signal_in_the_order_of_their_requests(app, del
     run.signal("job", 1)
     run.signal("job", 2)
     assert run.result() == [[[1], [None, [2]]]]
+
+
+def test_a_replay_decides_nested_races_before_it_stops_their_losers(app):
+    offers = race("offers", slow=[note("stopped", catch(signal("never")))], fast=[])
+    ride = race("ride", match=[offers], late=[sleep("late", DAY)])
+    run = app.start(signal("start"), note("ride", ride), signal("go"), note("end"))
+    run.signal("unread")
+    run.signal("start")
+    before = run.suspends("go").names("note")
+    run.signal("go")
+    run.result()
+    assert run.names("note")[-len(before) - 1 :] == [*before, "end"]
+
+
+def test_a_patch_that_only_a_join_follows_keeps_the_old_code(app):
+    patches = [op("patched", it, new=[step(f"new {it}")], old=[]) for it in ("p", "q")]
+    work = [step("ship"), version(v1=[], v2=patches)]
+    late = [sleep("late", HOUR), version(v1=[], v2=[op("patched", "r", new=[step("r1")], old=[])])]
+    run = app.start(parallel(work, late)).logs("ship").suspends("late")
+    app.deploy("v2")
+    app.node.advance(HOUR)
+    run.result()
+    assert run.names() == ["ship", "r1"]
 
 
 def test_a_replay_that_starts_parallel_steps_in_another_order_warns(app, language):

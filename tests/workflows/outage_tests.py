@@ -8,11 +8,14 @@ from language_hosts import build
 from processes import eventually
 from programs import (
     catch,
+    first,
+    limit,
     note,
     op,
     parallel,
     race,
     repeat,
+    restart,
     scope,
     shielded,
     signal,
@@ -76,6 +79,38 @@ def test_a_cancelled_listener_first_receives_the_earlier_signals(app):
     assert run.failure("cancelled") == "RUN_CANCELLED"
     assert [it["value"] for it in run.events("note")] == [[1], [2]]
     assert (run.names(), run.state()["unread"]) == (["flush"], {"item": 1})
+
+
+def test_a_cancellation_reaches_a_function_that_restarts_after_each_signal(app):
+    item = note("got", signal("item"))
+    last = [catch(item), shielded(step("release"))]
+    run = app.start(item, restart(item, restart(*last)))
+    send_without_host(run.suspends("item"), ("item", 1), ("item", 2))
+    run.call("cancel")
+    run.signal("item", 3)
+    app.deploy("v1")
+    assert run.failure("cancelled") == "RUN_CANCELLED"
+    assert [it["value"] for it in run.events("note")] == [[1], [2]]
+    assert (run.names(), run.state()["unread"]) == (["release"], {"item": 1})
+
+
+@pytest.mark.parametrize("native", [False, True])
+def test_a_permit_that_arrives_after_its_wait_has_lost_is_returned(app, key, language, native):
+    slot = limit("slot", key, concurrency=1)
+    # TypeScript cannot cancel the loser of a native race.
+    is_native = native and not language.startswith("typescript")
+    branches = {"slot": [slot], "skip": [signal("skip")]}
+    contest = first(*branches.values()) if is_native else race("r", **branches)
+    holder = app.start(slot, signal("end")).waits("end")
+    run = app.start(contest, signal("go")).suspends("skip" if is_native else "r/skip/skip")
+    send_without_host(run, ("skip", None))
+    holder.call("terminate")
+    run.until(lambda state: state.get("permits"))
+    app.deploy("v1")
+    assert app.start(slot).result() == [None]
+    run.suspends("go").signal("go")
+    assert run.result()[0].get("winner", run.result()[0].get("index")) in ("skip", 1)
+    assert "warnings" not in run.state()
 
 
 def test_a_signal_before_a_cancellation_starts_no_effect(app, key):

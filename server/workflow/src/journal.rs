@@ -190,9 +190,9 @@ impl Entry {
         self.event == Event::Ended && self.kind == Some(Kind::Signal) && self.value.is_some()
     }
 
-    /// Returns true if a lost race can replace this outcome with an error. A signal or a permit would be lost that way.
+    /// Returns true if a lost race can replace this outcome with an error. A signal would be lost that way.
     pub(crate) fn is_replaceable(&self) -> bool {
-        let may_replace = |kind: Kind| kind.is_wait() || kind.has_effect();
+        let may_replace = |kind: Kind| kind.is_wait() || kind.has_effect() || kind == Kind::Limit;
         self.kind.is_some_and(may_replace) && !self.shielded && !self.has_received_signal()
     }
 

@@ -107,6 +107,7 @@ impl Run {
         let mut run = Self::load(new_state(cx, &start.input, &start.seed));
         run.state.parents.extend(start.parent);
         run.begin_journal(cx, start.input, start.metadata);
+        run.has_not_begun = true;
         run.advance(cx);
         run
     }
@@ -140,7 +141,6 @@ impl Run {
     fn begin_journal(&mut self, cx: &mut Context<'_>, input: Value, metadata: Metadata) {
         cx.record(Entry { value: Some(input), metadata, ..Entry::new(Event::Started) });
         self.execution = Some(Box::default());
-        self.has_not_begun = true;
     }
 
     // === requests of callers and other actors ===
@@ -297,6 +297,7 @@ impl Run {
                 let mut history = History::load(entries);
                 // `callboard types check` reads the journal after the state, so an operation may have ended since.
                 self.state.waiting.0.retain(|pending| history.add_pending(pending));
+                history.patches.expect_idle_point(&self.state);
                 self.state.waiting.interrupt(cx, 0, None);
                 self.setbacks.on_prepared(cx, &self.state);
                 let unclaimed = std::mem::take(&mut self.unclaimed);
@@ -435,7 +436,7 @@ impl Run {
                 return lifecycle::finish(cx, state, Status::Cancelled);
             }
             End::Failed => return lifecycle::finish(cx, state, Status::Failed),
-            End::Restarted(input) if state.error.is_none() => {
+            End::Restarted(input) if state.failed_from.is_none() => {
                 return self.restart(cx, input, history.unwrap_or_default());
             }
             End::Yielded | End::Lost(_) | End::Crashed(_) | End::Restarted(_) => return,
@@ -451,9 +452,14 @@ impl Run {
     }
 
     fn restart(&mut self, cx: &mut Context<'_>, input: Value, history: History) {
-        lifecycle::forget_journal(cx, &mut self.state);
+        let state = &mut self.state;
+        let is_idle = state.cancelled && !history.signals.has_delivered();
+        state.cancelled_restarts = if is_idle { state.cancelled_restarts + 1 } else { 0 };
+        lifecycle::forget_journal(cx, state);
         self.begin_journal(cx, input, history.metadata);
-        cx.changes.entries.extend(history.signals.into_unread());
+        let mut events = history.signals.into_unread();
+        events.extend(history.decisions.into_cancellation());
+        cx.changes.entries.extend(events.into_values());
     }
 
     pub(crate) fn make_dry_run(&mut self) {

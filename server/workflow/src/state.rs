@@ -174,6 +174,12 @@ pub struct RunState {
     /// True if the function has neither ended nor made a request after the cancellation.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) is_stuck: bool,
+    /// The number of entries when the function had last received all outcomes, and was idle.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) idle_at: u64,
+    /// How often in a row the function has restarted after the run's cancellation, without receiving a signal.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) cancelled_restarts: u32,
     /// What a retry of the failed run would do. Format 1 lacks it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) repair: Option<Box<Repair>>,

@@ -118,6 +118,8 @@ class Execution:
             outcome.cancel()
             if fields.get("name") and "race_branch" not in fields:
                 self.send({"name": fields["name"], "abandon": {}})
+            if "permit" in fields:
+                self.send({"name": fields["name"], "release": {}})
 
         response = self.scheduler.first([outcome], abandon).result()
         if "invalid" in response:

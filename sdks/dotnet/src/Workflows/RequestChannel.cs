@@ -184,6 +184,11 @@ internal sealed class RequestChannel
         }
         if (Scheduler.IsCurrent && pending.Native is null)
         {
+            if (!pending.HasEnded && pending.Operation.Kind is "permit")
+            {
+                // The permit may already be on its way.
+                Post(pending.Operation.Name, "release", new { });
+            }
             _ = HandOver(pending, pending.Operation.Stopped());
         }
         else

@@ -183,7 +183,7 @@ class Execution:
             has_value = response.HasField("value")
         except asyncio.CancelledError:
             if request.name and not request.HasField("patch") and not self._ended.is_set():
-                self._abandon(request.name)
+                self._abandon(request)
             raise
         finally:
             self._awaited_outcomes -= 1
@@ -288,10 +288,12 @@ class Execution:
         """A cancellation by a native timer must block the run instead."""
         return not self._ended.is_set() and not self._branches.foreign_cause
 
-    def _abandon(self, name: str) -> None:
-        request = pb.WorkflowRequest(name=name, abandon=pb.WorkflowEmpty())
+    def _abandon(self, operation: pb.WorkflowRequest) -> None:
+        request = pb.WorkflowRequest(name=operation.name, abandon=pb.WorkflowEmpty())
         self._check_branch(request)
         self._send(request)
+        if self._number and operation.HasField("permit"):  # It may already be on its way.
+            self._send(pb.WorkflowRequest(name=operation.name, release=pb.WorkflowEmpty()))
 
     async def _execute(self, handle: object) -> None:
         try:

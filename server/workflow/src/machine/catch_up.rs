@@ -49,7 +49,7 @@ impl Due {
                 wait.timeout_ms == Some(0) && history.signals.arrival(&wait.signal).is_none()
             }
             Request::Tell(_) => true,
-            Request::Patch(_) => history.is_replayed(),
+            Request::Patch(_) => history.is_past_earlier_executions(),
             _ => false,
         };
         is_instant.then_some(Self::Instantly)
@@ -137,7 +137,7 @@ impl CatchUp {
         match pending.kind {
             Kind::Step | Kind::Call | Kind::Child if !self.is_active() => self.phase = Phase::Live,
             // A patch is never held.
-            Kind::Patch if history.is_replayed() => {
+            Kind::Patch if history.is_past_earlier_executions() => {
                 self.admitted = next_place(cx, history).map(|at| (pending.name.clone(), at));
             }
             _ => {}

@@ -22,6 +22,8 @@ enum Cancellation {
 #[derive(Debug, Default)]
 pub(super) struct Decisions {
     cancellation: Cancellation,
+    /// The entry of the cancellation, with its number.
+    cancelled: Option<Box<(u64, Entry)>>,
     /// The winner of each race, and the entry of that decision.
     races: BTreeMap<String, (String, Rank)>,
     failing_at: Option<Rank>,
@@ -45,6 +47,15 @@ impl Decisions {
         if let Cancellation::Undelivered(_, at) = self.cancellation { Some(at) } else { None }
     }
 
+    pub(super) fn has_delivered_cancellation(&self) -> bool {
+        self.cancellation == Cancellation::Delivered
+    }
+
+    /// Returns the entry that the journal after a restart needs, with its number.
+    pub(super) fn into_cancellation(self) -> Option<(u64, Entry)> {
+        self.cancelled.map(|it| *it)
+    }
+
     pub(super) fn on_race(&mut self, race: &Entry, rank: Rank, order: &mut Order) {
         self.races.insert(race.name.clone(), (race.target.clone(), rank));
         self.add(rank, order);
@@ -55,8 +66,9 @@ impl Decisions {
         self.add(rank, order);
     }
 
-    pub(super) fn on_cancelled(&mut self, entry: &Entry, rank: Rank, order: &mut Order) {
+    pub(super) fn on_cancelled(&mut self, entry: Entry, rank: Rank, order: &mut Order) {
         self.cancellation = Cancellation::Undelivered(rank, entry.at);
+        self.cancelled = Some(Box::new((rank.entry(), entry)));
         order.add(rank, true);
     }
 
@@ -96,7 +108,7 @@ impl Decisions {
     ) -> Option<Stop> {
         if name.starts_with(UNDO_PREFIX) {
             None
-        } else if !is_shielded && self.cancellation == Cancellation::Delivered {
+        } else if !is_shielded && self.has_delivered_cancellation() {
             Some(Stop::Cancelled)
         } else {
             let is_loser = !is_shielded && self.has_lost(name, 0, &counts);

@@ -1,6 +1,6 @@
 //! The requests that an execution cannot handle yet.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use callboard_proto::host::v1::{WorkflowRequest, workflow_request::Request};
 use callboard_types::{CallError, limits};
@@ -35,6 +35,8 @@ pub(super) struct Deferred {
     bytes: u64,
     /// The branches that have ended in races without a winner.
     branches: Vec<Asked>,
+    /// The limits that were abandoned before they began. The host may release them all the same.
+    abandoned_limits: BTreeSet<String>,
 }
 
 impl Deferred {
@@ -48,7 +50,8 @@ impl Deferred {
 
     /// Returns true if the waiting requests alone would overflow the journal.
     pub(super) fn is_full(&self) -> bool {
-        self.len() > limits::RUN_OPERATIONS_MAX as usize || self.bytes > limits::JOURNAL_BYTES_MAX
+        self.len() + self.abandoned_limits.len() > limits::RUN_OPERATIONS_MAX as usize
+            || self.bytes > limits::JOURNAL_BYTES_MAX
     }
 
     pub(super) fn push(&mut self, asked: Asked) {
@@ -109,12 +112,20 @@ impl Deferred {
             matches!(it.request, Some(Request::Patch(_)))
                 || !it.shielded && tentative.has_lost(name)
         };
-        self.remove(|it| it.name == name && !stays(it))
+        let asked = self.remove(|it| it.name == name && !stays(it))?;
+        self.abandoned_limits.extend(permits::is_limit(&asked.request).then(|| name.to_owned()));
+        Some(asked)
+    }
+
+    /// Returns true if the name is that of a limit which has not begun.
+    pub(super) fn has_unbegun_limit(&mut self, name: &str) -> bool {
+        self.abandoned_limits.remove(name)
+            || self.queue.iter().any(|it| it.request.name == name && permits::is_limit(&it.request))
     }
 
     pub(super) fn take_all(&mut self) -> impl Iterator<Item = Asked> + use<> {
-        let Self { queue, branches, .. } = std::mem::take(self);
-        queue.into_iter().chain(branches)
+        self.bytes = 0;
+        std::mem::take(&mut self.queue).into_iter().chain(std::mem::take(&mut self.branches))
     }
 
     /// Returns the position of the next winner: the ended branch whose last operation ended first. The order of the

@@ -165,6 +165,9 @@ impl Execution {
                 self.tentative.abandon(name, state, cx.now.tick);
                 self.host.respond(cx, index, None);
             }
+            Some(Request::Release(_)) if self.deferred.has_unbegun_limit(name) => {
+                self.host.respond(cx, index, None);
+            }
             Some(
                 Request::Release(_)
                 | Request::Pause(_)
@@ -187,7 +190,7 @@ impl Execution {
             Some(Request::Finish(_) | Request::Restart(_)) => {
                 self.delivery.has_returned = true;
                 self.last_request =
-                    Some(LastRequest { request: asked.request, received_at: cx.now.tick });
+                    Some(LastRequest::new(asked.request, &self.history, cx.now.tick));
             }
             _ if self.kept_request.has_name(name) => self.compensation.wait(index, false),
             _ => {
@@ -306,7 +309,9 @@ impl Execution {
         pending.checkpoint = self.history.checkpoints.of(&pending).filter(|_| !state.forced);
         pending.in_replay = pending.kind == Kind::Limit
             && (!self.history.is_replayed() || self.history.order.is_reserved(&pending.name));
-        if self.history.is_replayed() {
+        let is_old_patch =
+            pending.kind == Kind::Patch && !self.history.is_past_earlier_executions();
+        if self.history.is_replayed() && !is_old_patch {
             pending.ordered = matches!(pending.kind, Kind::Limit | Kind::Patch);
             self.status.store(cx, state);
             self.has_progressed = true;
@@ -328,6 +333,7 @@ impl Execution {
         catch_up::place_stops(cx, &self.history);
         self.sync(cx, state);
         races.iter().for_each(|race| self.history.mark_delivered(race));
+        own_permits::release_late(cx, state, &self.history);
         true
     }
 
@@ -523,6 +529,9 @@ impl Execution {
         }
         if self.history.is_replayed() {
             self.on_settled(cx, state);
+            if self.history.order.first_unreleased().is_none() && self.deferred.first().is_none() {
+                state.idle_at = state.entries;
+            }
         }
         let is_ending = self.last_request.as_ref().is_some_and(|it| it.is_recent(cx.now.tick));
         let end = End::of_idle(cx, state, silent_ms).filter(|_| !has_detached && !is_ending);

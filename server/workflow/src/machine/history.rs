@@ -33,6 +33,7 @@ pub(super) struct Known {
     /// True once this execution has requested the operation.
     pub(super) is_requested: bool,
     pub(super) is_refused: bool,
+    pub(super) has_succeeded: bool,
     /// True if the operation began without a compensation, and has not failed.
     pub(super) lacks_undo: bool,
     /// True if the operation has ended after an error that a retry has discarded.
@@ -124,7 +125,7 @@ impl History {
             Event::Sent | Event::AttemptFailed => _ = self.signals.on_operation(&entry),
             Event::Ended => self.on_ended(number, entry),
             Event::EndedLate => self.undo.on_ended_late(number, entry),
-            Event::Cancelled => self.decisions.on_cancelled(&entry, rank, &mut self.order),
+            Event::Cancelled => self.decisions.on_cancelled(entry, rank, &mut self.order),
             Event::Failing => self.decisions.on_failing(rank, &mut self.order),
             // An approval of the original run does not approve its fork.
             Event::Forked => {
@@ -157,6 +158,7 @@ impl History {
         let known = self.known.get_mut(&entry.name).expect("the operation was just added");
         known.ended = Some(rank);
         known.ended_at = entry.at;
+        known.has_succeeded = entry.error.is_none();
         let is_placed = arrival.is_none() && entry.before > 0;
         let takes_no_time = is_race || entry.abandoned || is_placed;
         known.occurred = if takes_no_time { 0 } else { arrival.unwrap_or(number) };
@@ -215,6 +217,7 @@ impl History {
             follows: entry.follows.clone(),
             is_requested: false,
             is_refused: entry.refused,
+            has_succeeded: false,
             lacks_undo: !entry.undo && entry.error.is_none(),
             follows_retried_error: entry.is_optional,
             is_required: !is_optional,
@@ -250,7 +253,13 @@ impl History {
     /// Returns true if the journal has the permit of this limit, and the function has not received it yet.
     pub(super) fn has_grant(&self, name: &str) -> bool {
         let outcome = self.get(name).and_then(|it| it.outcome.as_deref());
-        outcome.is_some_and(|it| it.kind == Some(Kind::Limit) && it.error.is_none())
+        outcome
+            .is_some_and(|it| it.kind == Some(Kind::Limit) && it.error.is_none() && !it.abandoned)
+    }
+
+    /// Returns true if the function is going to receive an error, because the operation has lost a race.
+    pub(super) fn is_abandoned(&self, name: &str) -> bool {
+        self.get(name).and_then(|it| it.outcome.as_deref()).is_some_and(|it| it.abandoned)
     }
 
     /// Returns true if the operation has failed with an error that has a class, and the function has not received it yet.
@@ -302,7 +311,9 @@ impl History {
     pub(super) fn release(&mut self) -> Option<(u32, Box<Entry>)> {
         self.order.peek()?;
         let name = self.order.pop()?;
-        let outcome = self.known.get_mut(&name)?.outcome.take()?;
+        let known = self.known.get_mut(&name)?;
+        let outcome = known.outcome.take()?;
+        self.patches.on_released(known.kind, known.ended?);
         Some((self.take_waiter(&name)?, outcome))
     }
 
@@ -320,6 +331,11 @@ impl History {
     /// Returns true if the code has requested every required operation.
     pub(super) fn is_replayed(&self) -> bool {
         self.unrequested.1 == 0
+    }
+
+    /// Returns true if no earlier execution has got as far as this one, so that a new patch chooses the new code.
+    pub(super) fn is_past_earlier_executions(&self) -> bool {
+        self.is_replayed() && self.patches.is_past_idle_point()
     }
 
     /// Returns true if every name that the host has not used is a new operation, with no refusal and no checkpoint.

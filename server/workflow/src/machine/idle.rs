@@ -94,8 +94,9 @@ pub(super) fn unless_stalled(state: &RunState, end: End) -> End {
     if permits::has_room(state) { foreign::stalled() } else { End::Blocked(permits::too_many()) }
 }
 
-/// Returns true if a timer in the host may block the run in the same way again, while the function waits.
+/// Returns true if the run may be blocked in the same way again while its function waits, as by a timer in the host.
 pub(super) fn may_block_again(state: &RunState) -> bool {
     let blocked = state.blocked.as_ref();
     blocked.is_some_and(|it| it.exception.is_some() || it.reason == foreign::FOREIGN_WAIT)
+        || own_permits::deadlock(state).is_some()
 }

@@ -24,15 +24,32 @@ use crate::{
 
 /// How long the end of a function waits for the calls and children that have lost a race, in milliseconds.
 const LOSER_WAIT_MS: u64 = 500;
+/// The maximum of [`RunState::cancelled_restarts`]. A function that never waits must not restart forever.
+const CANCELLED_RESTARTS_MAX: u32 = 100;
 
 /// It waits until the replay is complete.
 #[derive(Debug)]
 pub(super) struct LastRequest {
     pub(super) request: WorkflowRequest,
-    pub(super) received_at: Tick,
+    received_at: Tick,
+    /// True if the function had not received a cancellation by then.
+    precedes_cancellation: bool,
 }
 
 impl LastRequest {
+    pub(super) fn new(request: WorkflowRequest, history: &History, now: Tick) -> Self {
+        let precedes_cancellation = !history.decisions.has_delivered_cancellation();
+        Self { request, received_at: now, precedes_cancellation }
+    }
+
+    /// Returns true if a restart takes effect. The function then receives a cancellation in its next journal.
+    fn may_restart(&self, state: &RunState) -> bool {
+        state.error.is_none()
+            || self.precedes_cancellation
+                && state.failed_from.is_none()
+                && state.cancelled_restarts < CANCELLED_RESTARTS_MAX
+    }
+
     /// Returns true while the request may wait for a loser. Nothing would wake a suspended run at the end of that time.
     pub(super) fn is_recent(&self, now: Tick) -> bool {
         now.millis_after(self.received_at) < LOSER_WAIT_MS
@@ -97,6 +114,7 @@ impl LastRequest {
         if !self.is_failure(state) {
             warn_of_unfinished_loser(cx, state, history);
         }
+        let may_restart = self.may_restart(state);
         let WorkflowRequest { index, request, .. } = self.request;
         let is_cut_short =
             |it: &&Pending| it.shielded && it.stop.is_none() && !it.is_compensation();
@@ -111,12 +129,12 @@ impl LastRequest {
                 stack_trace,
                 error_class,
             })) => Some(Failure::from(error).with_trace(stack_trace).with_class(error_class)),
-            _ if state.error.is_some() => None,
-            Some(Request::Restart(input)) => {
+            Some(Request::Restart(input)) if may_restart => {
                 lifecycle::check_awaited(cx, state, &[Kind::Step]);
                 state.waiting.stop(cx, Stop::Abandoned, |it| it.kind != Kind::Child);
                 return Some(End::restart(Value(input)));
             }
+            _ if state.error.is_some() => None,
             _ => {
                 host.respond(cx, index, None);
                 return None;

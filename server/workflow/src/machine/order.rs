@@ -21,6 +21,11 @@ impl Rank {
             before => Self(before, number),
         }
     }
+
+    /// Returns the number of the outcome's own entry, or 0 for [`FIRST`](Self::FIRST).
+    pub(super) fn entry(self) -> u64 {
+        if self.1 == u64::MAX { self.0 } else { self.1 }
+    }
 }
 
 #[derive(Debug, Default)]

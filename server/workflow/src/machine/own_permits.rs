@@ -25,6 +25,14 @@ fn unused_limit(state: &RunState, history: &History, limiter: &Address) -> Optio
     unused.find(|(_, ticket)| matches(ticket)).map(|(name, _)| name.clone())
 }
 
+/// Returns the permits that have arrived for the losers of races after their decisions.
+pub(super) fn release_late(cx: &mut Context<'_>, state: &mut RunState, history: &History) {
+    let late = state.permit_tickets.keys().filter(|name| history.is_abandoned(name));
+    for name in Vec::from_iter(late.cloned()) {
+        release_permit(cx, state, history, &name);
+    }
+}
+
 /// Returns the permits of the limits that a deploy has moved to this new step. Fails if the run holds another one.
 pub(super) fn prepare_step(
     cx: &mut Context<'_>,

@@ -48,7 +48,8 @@ impl Pacing {
     /// Returns true if the branch that was woken last may request a patch that a deploy has added. Its answer must precede
     /// the next outcome, or the branches would continue in another order than with the old code.
     pub(super) fn may_patch_precede(&self, history: &History) -> bool {
-        let next = history.peek().filter(|it| !history.is_replayed() && it.0 != Rank::FIRST);
+        let is_on_old_path = !history.is_past_earlier_executions();
+        let next = history.peek().filter(|it| is_on_old_path && it.0 != Rank::FIRST);
         // An operation that began after the last outcome needs no check, so sequential code pays nothing.
         next.is_some_and(|(_, next)| next.since < self.ended_at || history.waiters() > 1)
     }

@@ -118,6 +118,7 @@ fn skip_signal(state: &mut RunState, name: &str) -> Result<Entry, CallError> {
         return Err(CallError::new(ErrorKind::RunConflict, text));
     };
     let wait = state.skippable.remove(at);
+    state.idle_at = 0;
     Ok(Entry { name: wait.name, from: wait.entry, ..Entry::new(Event::Skipped) })
 }
 
@@ -156,6 +157,7 @@ fn reopen(
     }
     repeats.append(&state.repair.take().unwrap_or_default().stopped);
     state.crashes = 0;
+    state.idle_at = 0;
     state.unrepeatable.take_if(|it| it.entry >= from);
     state.failed_from = None;
     state.error = None;

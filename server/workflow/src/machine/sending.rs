@@ -56,7 +56,8 @@ pub(super) fn release_permit(
         Some(ticket) => permit.ticket == *ticket,
         // Format 1 has no names of permits.
         None => {
-            permit.actor.key.strip_prefix(LIMITER_PREFIX) == Some(&known.target)
+            known.has_succeeded
+                && permit.actor.key.strip_prefix(LIMITER_PREFIX) == Some(&known.target)
                 && state.permit_tickets.values().all(|it| *it != permit.ticket)
         }
     };

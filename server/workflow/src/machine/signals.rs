@@ -22,6 +22,7 @@ pub(super) struct Signals {
     latest: BTreeMap<String, (u64, Entry)>,
     counts: BTreeMap<String, u32>,
     bytes: u64,
+    has_delivered: bool,
 }
 
 impl Signals {
@@ -64,10 +65,14 @@ impl Signals {
         Some((signal.value.clone()?, signal.by.clone()))
     }
 
-    /// Returns the unread signals in the order of their arrival.
-    pub(super) fn into_unread(self) -> impl Iterator<Item = Entry> {
-        let by_number = self.unread.into_iter().map(|((_, number), entry)| (number, entry));
-        by_number.collect::<BTreeMap<_, _>>().into_values()
+    /// Returns the unread signals by the numbers of their entries.
+    pub(super) fn into_unread(self) -> BTreeMap<u64, Entry> {
+        self.unread.into_iter().map(|((_, number), entry)| (number, entry)).collect()
+    }
+
+    /// Returns true if the function has received any signal since its last restart.
+    pub(super) fn has_delivered(&self) -> bool {
+        self.has_delivered
     }
 
     pub(super) fn add(&mut self, number: u64, signal: Entry) {
@@ -93,6 +98,7 @@ impl Signals {
     pub(super) fn take(&mut self, name: &str) -> Option<(u64, Entry)> {
         let key = self.first_key(name)?.clone();
         let signal = self.unread.remove(&key)?;
+        self.has_delivered = true;
         self.bytes -= signal.value.as_ref().map_or(0, Value::size);
         match self.counts.get_mut(name) {
             Some(count) if *count > 1 => *count -= 1,

@@ -121,7 +121,7 @@ impl Starter {
                 return sending::send(cx, state, at, call, history);
             }
             Request::Patch(_) => {
-                let is_new = Value::json(&history.is_replayed());
+                let is_new = Value::json(&history.is_past_earlier_executions());
                 return state.waiting.end(cx, at, Outcome::Value(is_new));
             }
             Request::Signal(wait)

@@ -80,9 +80,11 @@ impl Tentative {
         state: &mut RunState,
         history: &History,
     ) {
-        std::mem::take(&mut self.released)
-            .iter()
-            .for_each(|name| release_permit(cx, state, history, name));
+        self.released.retain(|name| {
+            release_permit(cx, state, history, name);
+            // Its permit may still arrive before the operation is stopped.
+            self.abandoned.contains(name) && state.waiting.position(name).is_some()
+        });
     }
 
     /// Stores the decisions, and stops the operations that they end. Returns the names of the races.
@@ -106,6 +108,9 @@ impl Tentative {
                 ordered: !cx.has_old_nodes,
                 ..entry
             });
+        }
+        // The function has received all the winners by now, so a replay must do that before it sees a stopped loser.
+        for (race, winner, _) in &races {
             state
                 .waiting
                 .stop(cx, Stop::Abandoned, |it| is_loser(&it.name, race, winner) && !it.shielded);

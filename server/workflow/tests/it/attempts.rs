@@ -8,7 +8,7 @@ use callboard_proto::{
     types::v1::{CallError, Retry, RetryPolicy},
 };
 use callboard_types::limits;
-use callboard_workflow::{Message, Phase, Run};
+use callboard_workflow::{Message, Phase, Run, Status, Value};
 
 use crate::fixture::{Fixture, Responses, context, report, value};
 
@@ -117,6 +117,14 @@ fn a_loaded_run_may_have_begun_and_is_replayed_after_a_cancellation() {
     let mut run = Run::load(Fixture::start().run.state().clone());
     run.cancel(&mut context(0), "", "").expect("it is unfinished");
     assert!(run.begin_read());
+}
+
+#[test]
+fn a_restarted_function_is_called_after_a_cancellation() {
+    let mut flow = Fixture::start();
+    flow.request("", Request::Restart(Value::json(&2).0));
+    flow.apply(|run, cx| run.cancel(cx, "", "").expect("it is unfinished"));
+    assert_eq!((flow.run.state().restarts, flow.run.state().status), (1, Status::Compensating));
 }
 
 #[test]

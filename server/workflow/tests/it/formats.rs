@@ -53,7 +53,8 @@ fn every_field_of_format_2_is_kept() {
     "permit":null}],"returnedPermits":[{"permit":{"actor":{"system":"default","type":"Flow","key":"$limit/k"},"ticket":"t-2"},
     "token":"t","scope":"x/","held":{"start":5,"end":7}}],
     "failing":true,"isStuck":true,"warnings":[{"reason":"FOREIGN_WAIT","message":"m"}],"customStatus":{"done":1},
-    "storedStatus":{"count":2,"binary":{"base64":"CAE="}},"crashes":2,"hasSlowThreads":true,"repair":{"failingAt":3,
+    "storedStatus":{"count":2,"binary":{"base64":"CAE="}},"crashes":2,"hasSlowThreads":true,"idleAt":4,"cancelledRestarts":1,
+    "repair":{"failingAt":3,
     "failed":{"repeats":["a"],"moreRepeats":1},"stopped":{"repeats":[],"moreRepeats":0},"handler":"refund"}}"##;
     let entry = r##"{"event":"endedLate","at":6,"name":"a","arguments":"#1f","key":"k","refused":true,"before":2,
     "ordered":true,"afterError":1,"lateMs":1,"shielded":true,"follows":"z","checkpoint":{"json":7},

@@ -30,6 +30,22 @@ fn a_run_with_too_many_operations_is_blocked_until_its_code_restarts_it() {
 }
 
 #[test]
+fn a_function_that_only_restarts_can_be_cancelled() {
+    let mut flow = Fixture::start();
+    flow.is_prompt = false;
+    flow.apply(|run, cx| run.cancel(cx, "", "").expect("it is unfinished"));
+    let restarts = (0..1_000).position(|_| {
+        flow.request("", Request::Restart(Value::json(&2).0));
+        let before = flow.run.state().restarts;
+        flow.answer_idle_check();
+        flow.answer_idle_check();
+        flow.apply(|run, cx| _ = run.on_dispatched(cx, 1));
+        flow.run.state().restarts == before
+    });
+    assert_eq!((restarts, flow.run.state().status), (Some(100), Status::Cancelled));
+}
+
+#[test]
 fn parallel_results_cannot_grow_a_journal_without_bounds() {
     let mut flow = with_counter("bytes", limits::JOURNAL_BYTES_MAX - 1);
     let names: Vec<_> = (0..20).map(|it| it.to_string()).collect();

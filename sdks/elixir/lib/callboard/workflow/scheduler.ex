@@ -353,7 +353,12 @@ defmodule Callboard.Workflow.Scheduler do
     case pop_in(state.pending[pid]) do
       {%{fields: %{name: name} = fields}, state}
       when name != "" and not is_map_key(fields, :race_branch) ->
-        state |> NativeChecks.abandoned() |> post(%{fields: %{name: name, abandon: %{}}})
+        state = state |> NativeChecks.abandoned() |> post(%{fields: %{name: name, abandon: %{}}})
+
+        # The permit may already be on its way.
+        if is_map_key(fields, :permit) and state.channel.current?,
+          do: post(state, %{fields: %{name: name, release: %{}}}),
+          else: state
 
       {_no_operation, state} ->
         state

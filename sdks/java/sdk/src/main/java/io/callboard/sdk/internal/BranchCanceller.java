@@ -87,8 +87,16 @@ final class BranchCanceller {
     if (isOldJournal) {
       cancelled.forEach(branch -> branch.cancelled = false);
     } else if (isRepeatable) {
-      cancelledOperations().forEach(operation -> requests.complete(operation, operation.stopped()));
+      cancelledOperations().forEach(this::stop);
     }
+  }
+
+  private void stop(Operation operation) {
+    if (operation.request.hasPermit() && requests.hasUpdates()) {
+      // The permit may already be on its way.
+      requests.send(WorkflowRequest.newBuilder().setName(operation.request.getName()).setRelease(WorkflowEmpty.newBuilder()), null);
+    }
+    requests.complete(operation, operation.stopped());
   }
 
   private void abandon(Operation operation) {
