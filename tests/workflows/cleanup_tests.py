@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from programs import catch, fail, first, op, parallel, shielded, signal, step, version
+from programs import catch, fail, first, op, parallel, race, shielded, signal, sleep, step, version
 
 
 def effects(run):
@@ -59,3 +59,8 @@ def test_a_run_warns_if_a_rollback_ignores_its_patch(app, deployed):
     app.deploy(deployed)
     run.signal("go")
     assert warnings(run, "completed") == ["PATCH_IGNORED"] * (deployed == "v1")
+
+
+def test_the_loser_of_a_shielded_race_is_no_clean_up(app):
+    run = app.start(shielded(race("r", ack=[signal("ack")], timeout=[sleep("timeout", 300)])))
+    assert (run.result()[0][0]["winner"], run.state().get("warnings")) == ("timeout", None)

@@ -210,7 +210,7 @@ def test_signals_and_timers_keep_their_order_without_a_host(app):
     def has_expired(state):
         return all(it["kind"] != "sleep" for it in state["waiting"])
 
-    early, late = (app.start(decide("a", 5000), decide("b", 0)) for _ in range(2))
+    early, late = (app.start(decide("a", 5000), decide("b", 1000)) for _ in range(2))
     for run in (early, late):
         run.until(lambda state: len(state.get("waiting", [])) == 3)
     app.deploy()
@@ -260,6 +260,14 @@ def test_a_patch_that_only_a_join_follows_keeps_the_old_code(app):
     app.node.advance(HOUR)
     run.result()
     assert run.names() == ["ship", "r1"]
+
+
+def test_a_wait_does_not_time_out_after_a_deploy_has_removed_its_timeout(app):
+    wait = version(v1=[signal("approved", timeout_ms=HOUR)], v2=[signal("approved")])
+    run = app.start(wait, step("pay")).suspends("approved")
+    app.deploy("v2")
+    app.node.advance(HOUR)
+    assert (run.blocked()["recorded"], run.names()) == ("approved", [])
 
 
 def test_a_replay_that_starts_parallel_steps_in_another_order_warns(app, language):

@@ -11,7 +11,7 @@ PERIOD_TICKS = 60
 
 
 class Program:
-    """Every branch begins with a wait, and all other operations take no time.
+    """All operations except the waits take no time.
 
     `starts` has the first millisecond of each period. Deadlines are at least `tick_ms` apart.
     """
@@ -70,7 +70,8 @@ class Program:
 
     def branch(self, topic, depth):
         parts = range(self.random.randint(1, 2))
-        return [it for _ in parts for it in (self.event(topic, depth), *self.reaction())]
+        events = [it for _ in parts for it in (self.event(topic, depth), *self.reaction())]
+        return [*self.reaction(), *events]
 
     def event(self, topic, depth):
         topics = [f"{topic}0", f"{topic}1"]

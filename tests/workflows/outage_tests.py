@@ -131,12 +131,36 @@ def test_a_loop_of_instant_operations_does_not_starve_another_branch(app):
     assert run.result()[0]["winner"] == "stop"
 
 
-def test_a_poll_receives_a_signal_of_the_outage(app):
+@pytest.mark.parametrize(("order", "winner"), [("item go", "item"), ("go item", "none")])
+def test_a_poll_receives_only_the_signals_that_had_arrived_by_then(app, order, winner):
     poll = race("poll", none=[sleep("none", 0)], item=[signal("item")])
     run = app.start(race("r", main=[signal("go"), poll], other=[signal("end")]))
-    send_without_host(run.suspends("r/other/end"), ("go", None), ("item", 1), ("end", None))
+    send_without_host(run.suspends("r/other/end"), *((it, 1) for it in [*order.split(), "end"]))
     app.deploy("v1")
-    assert run.result()[0]["value"][1] == {"winner": "item", "value": [1]}
+    assert run.result()[0]["value"][1]["winner"] == winner
+
+
+def test_a_branch_that_first_reads_the_time_keeps_its_earlier_signal(app):
+    vote = race("r", yes=[op("now", "asked"), signal("yes")], no=[signal("no")])
+    run = app.start(signal("open"), vote).suspends("open")
+    send_without_host(run, ("open", None), ("yes", None), ("no", None))
+    app.deploy("v1")
+    assert run.result()[1]["winner"] == "yes"
+
+
+def test_a_loser_whose_timer_fires_later_stops_at_the_decision(app, language):
+    lock = race("r", unlock=[signal("unlock")], timer=[note("unlocked", catch(sleep("t", 6000)))])
+    run = app.start(parallel([lock], [note("order", signal("order"))]), signal("go"))
+    send_without_host(run.suspends("r/timer/t"), ("unlock", None), ("order", None))
+    run.until(lambda state: all(it["kind"] != "sleep" for it in state["waiting"]))
+    events = [it["event"] for it in run.journal()[1:]]
+    app.deploy("v1")
+    run.suspends("go").signal("go")
+    run.result()
+    # Rust drops a loser. On a slow machine, the timer can fire first.
+    is_dropped = language == "rust" and events[0] == "signal"
+    expected = ["r/timer/unlocked", "order"][is_dropped:] * 2
+    assert run.names("note")[-len(expected) :] == expected
 
 
 def test_a_signal_after_a_fixed_deadline_loses_its_race(app):

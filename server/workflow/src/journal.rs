@@ -45,6 +45,8 @@ pub enum Event {
     /// An attempt of the step `name` ended after the node had stopped waiting for it, with `value` if it has a result.
     /// `undo` is set if the step's compensation may have begun before that.
     EndedLate,
+    /// The function stopped the operation `name` after its end, but before it had received the outcome.
+    Stopped,
 }
 
 /// The kind of an operation.
@@ -160,8 +162,8 @@ pub struct Entry {
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) before: u64,
     /// True if a limit, a patch or a signal has reached the function in the journal's order. This is false in format 1, and
-    /// for a limit or a patch that new code has added in front of stored operations. For a race, true if its losers see an
-    /// error instead of the outcomes that follow the decision.
+    /// for a limit or a patch that new code has added in front of stored operations. For an operation with an effect, true if
+    /// it began after an error that the function had not received when it requested the operation.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) ordered: bool,
     /// How long after its due time a wait has ended, in milliseconds.
@@ -173,7 +175,7 @@ pub struct Entry {
     /// The step, call or child that the function had requested last, if that one had not ended yet.
     #[serde(skip_serializing_if = "is_default")]
     pub follows: String,
-    /// The entry of the run's latest error when the operation began.
+    /// The entry of the latest error that the function had received when it requested the operation.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) after_error: u64,
     /// The last checkpoint of a step that has failed. A retry of the run continues from it.
@@ -190,10 +192,13 @@ impl Entry {
         self.event == Event::Ended && self.kind == Some(Kind::Signal) && self.value.is_some()
     }
 
-    /// Returns true if a lost race can replace this outcome with an error. A signal would be lost that way.
+    /// Returns true if a stop can replace this outcome with an error. A signal would be lost that way.
     pub(crate) fn is_replaceable(&self) -> bool {
         let may_replace = |kind: Kind| kind.is_wait() || kind.has_effect() || kind == Kind::Limit;
-        self.kind.is_some_and(may_replace) && !self.shielded && !self.has_received_signal()
+        self.kind.is_some_and(may_replace)
+            && !self.abandoned
+            && !self.refused
+            && !self.has_received_signal()
     }
 
     /// Returns the value of [`ON_RETRY`] for a failed child.

@@ -21,6 +21,7 @@ mod history;
 mod host;
 mod idle;
 mod last_request;
+mod late_outcomes;
 mod lifecycle;
 pub(crate) mod limiter;
 mod matching;

@@ -104,6 +104,7 @@ impl TimelineEntry {
             Event::Failing => "run failing",
             Event::Blocked => "blocked",
             Event::Retried => "retried",
+            Event::Stopped => "stopped",
             Event::EndedLate => "ended late",
             Event::Forked => "forked",
         }

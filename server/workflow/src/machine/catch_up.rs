@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use callboard_proto::host::v1::{WorkflowRequest, workflow_request::Request};
 
-use super::{history::History, pacing::is_stopped_wait};
+use super::{history::History, pacing::is_stopped_wait, signals::Signals};
 use crate::{
     context::Context,
     journal::{Entry, Event, Kind},
@@ -56,8 +56,25 @@ impl Due {
     }
 }
 
+/// The latest events that the function has received. Without an outage, no later signal would have arrived yet.
+#[derive(Debug, Default)]
+struct Present {
+    /// The number of an outcome's entry, or of a signal's. It is absent if the present is unknown.
+    entry: Option<u64>,
+    /// The due time of a past deadline.
+    deadline: i64,
+}
+
+impl Present {
+    fn has_signal(&self, signals: &Signals, name: &str) -> bool {
+        self.entry.is_none_or(|entry| signals.arrival(name).is_some_and(|it| it < entry))
+            || signals.arrived_at(name).is_some_and(|at| at <= self.deadline)
+    }
+}
+
 #[derive(Debug, Default)]
 pub(super) struct CatchUp {
+    present: Present,
     phase: Phase,
     /// The waits for signals that the function has requested since it received its last outcome.
     recent_waits: BTreeSet<String>,
@@ -125,7 +142,15 @@ impl CatchUp {
         }
     }
 
-    pub(super) fn on_woken(&mut self, outcome: &Entry) {
+    pub(super) fn on_woken(&mut self, history: &History, outcome: &Entry) {
+        match history.get(&outcome.name).map_or(0, |it| it.occurred) {
+            // The journal lacks the due time of a past deadline.
+            0 if outcome.kind == Some(Kind::Sleep) && !history.is_replayed() => {
+                self.present.entry = None;
+            }
+            0 => {}
+            number => self.present.entry = self.present.entry.max(Some(number)),
+        }
         self.recent_waits.clear();
         self.woken_at = outcome.at;
         if outcome.before == 0 || outcome.has_received_signal() {
@@ -183,12 +208,18 @@ impl CatchUp {
         let candidates = candidates.filter_map(|it| Some((Due::of(cx, history, it)?, &it.name)));
         let (due, name) = candidates.min_by_key(|it| it.0)?;
         let mut waits = state.waiting.iter().filter(|it| it.has_signal);
-        let is_first = match due {
-            Due::Instantly if self.instant_operations >= INSTANT_OPERATIONS_MAX => return None,
-            // A wait that began together with the operation polls for its signal.
+        match due {
             Due::Instantly => {
+                // A wait that began together with the operation polls for a signal that had arrived by then.
+                let is_polled = waits.any(|it| {
+                    self.recent_waits.contains(&it.name)
+                        && it.since >= self.woken_at
+                        && self.present.has_signal(&history.signals, &it.target)
+                });
+                if is_polled || self.instant_operations >= INSTANT_OPERATIONS_MAX {
+                    return None;
+                }
                 self.instant_operations += 1;
-                !waits.any(|it| self.recent_waits.contains(&it.name) && it.since >= self.woken_at)
             }
             Due::At(deadline) => {
                 let signals = waits.filter_map(|it| history.signals.arrived_at(&it.target));
@@ -197,11 +228,11 @@ impl CatchUp {
                 if events.any(|at| at <= deadline) {
                     return None;
                 }
-                true
+                self.present.deadline = self.present.deadline.max(deadline);
             }
-        };
+        }
         // A replay must keep this place too, even if no outcome follows it yet.
-        let is_placed = is_first && history.order.is_open() && !cx.has_old_nodes;
+        let is_placed = history.order.is_open() && !cx.has_old_nodes;
         self.admitted = Some((name.clone(), if is_placed { history.position() } else { 0 }));
         Some(name.clone())
     }

@@ -20,11 +20,13 @@ pub struct Asked {
     pub json: Option<String>,
     /// See [`Entry::follows`](crate::Entry::follows). The state machine sets it.
     pub follows: String,
+    /// The entry of the latest error that the function had received. The state machine sets it.
+    pub after_error: u64,
 }
 
 impl From<WorkflowRequest> for Asked {
     fn from(request: WorkflowRequest) -> Self {
-        Self { request, rejection: None, json: None, follows: String::new() }
+        Self { request, rejection: None, json: None, follows: String::new(), after_error: 0 }
     }
 }
 

@@ -18,7 +18,7 @@ pub(super) struct Next {
     receiver: Option<Receiver>,
     /// True if the next outcome must wait until the function has reacted to the last one.
     pub(super) is_held: bool,
-    /// True if it must also wait until the race that it has lost is stored, because that can replace it.
+    /// True if it must also wait until the decision that stops it is stored, because that can replace it.
     awaits_decision: bool,
 }
 
@@ -62,13 +62,14 @@ impl Delivery {
         let receiver = receiver.filter(|_| !self.has_returned);
         self.catch_up.observe(state, history, requests);
         let pacing = &self.pacing;
-        let awaits_decision = history.peek().is_some_and(|(_, it)| tentative.has_lost(&it.name));
+        let awaits_decision = history.peek().is_some_and(|(_, it)| tentative.stops(&it.name));
         let is_held = awaits_decision
             || !self.has_returned
                 && pacing.may_signal_precede(history, receiver.map(|it| it.arrival))
             || pacing.may_race_precede(history)
             || host.is_prompt()
                 && (pacing.may_patch_precede(history)
+                    || Pacing::may_request_precede(history)
                     || self.catch_up.is_active() && Pacing::may_due_operation_precede(history));
         Next { receiver, is_held, awaits_decision }
     }
@@ -110,7 +111,7 @@ impl Delivery {
         host: &mut HostLink,
     ) -> bool {
         let Some((_, outcome)) = history.peek() else { return false };
-        self.catch_up.on_woken(outcome);
+        self.catch_up.on_woken(history, outcome);
         self.pacing.release(cx, history, host)
     }
 

@@ -76,6 +76,8 @@ struct Seen {
 #[derive(Debug, Default)]
 pub(super) struct Errors {
     seen: Vec<Seen>,
+    /// The entry of the latest error that the function has received, or 0.
+    pub(super) received: u64,
     /// The latest error after which the function has performed an operation with an effect, and that operation.
     continued: (u64, String),
     /// The entries and the names of the aborted operations that may have had an effect.
@@ -97,10 +99,17 @@ impl Errors {
         self.seen.last().map_or(0, |it| it.entry)
     }
 
+    pub(super) fn on_released(&mut self, number: u64) {
+        if self.seen.binary_search_by_key(&number, |it| it.entry).is_ok() {
+            self.received = self.received.max(number);
+        }
+    }
+
     pub(super) fn on_ended(&mut self, number: u64, entry: &Entry) {
         // Format 1 has only the times.
         let earlier = &self.seen[..self.seen.partition_point(|it| it.at < entry.since)];
-        let after_error = entry.after_error.max(earlier.last().map_or(0, |it| it.entry));
+        let by_time = earlier.last().filter(|_| !entry.ordered).map_or(0, |it| it.entry);
+        let after_error = entry.after_error.max(by_time);
         if has_effect(entry) && !entry.repeatable && after_error > self.continued.0 {
             self.continued = (after_error, entry.name.clone());
         }

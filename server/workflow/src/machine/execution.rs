@@ -162,7 +162,7 @@ impl Execution {
                 if let Some(deferred) = self.deferred.abandon(name, &self.tentative) {
                     self.host.refuse(cx, &deferred.request, Stop::Abandoned);
                 }
-                self.tentative.abandon(name, state, cx.now.tick);
+                self.tentative.abandon(name, state, &self.history, cx.now.tick);
                 self.host.respond(cx, index, None);
             }
             Some(Request::Release(_)) if self.deferred.has_unbegun_limit(name) => {
@@ -198,7 +198,8 @@ impl Execution {
                 self.delivery.catch_up.on_request(cx, state, &self.history, &asked.request);
                 let follows =
                     self.request_order.on_request(cx, state, &self.history, &asked.request);
-                self.on_operation(cx, state, Asked { follows, ..asked });
+                let after_error = self.history.errors.received;
+                self.on_operation(cx, state, Asked { follows, after_error, ..asked });
             }
         }
         if self.deferred.is_full() {
@@ -304,7 +305,9 @@ impl Execution {
             };
         self.delivery.catch_up.on_begun(cx, &self.history, &pending);
         pending.follows.clone_from(&asked.follows);
-        pending.after_error = self.history.errors.latest();
+        pending.after_error = asked.after_error;
+        pending.ordered =
+            pending.kind.has_effect() && asked.after_error < self.history.errors.latest();
         // Before a forced retry, the function may have removed the step's partial work.
         pending.checkpoint = self.history.checkpoints.of(&pending).filter(|_| !state.forced);
         pending.in_replay = pending.kind == Kind::Limit
@@ -312,7 +315,7 @@ impl Execution {
         let is_old_patch =
             pending.kind == Kind::Patch && !self.history.is_past_earlier_executions();
         if self.history.is_replayed() && !is_old_patch {
-            pending.ordered = matches!(pending.kind, Kind::Limit | Kind::Patch);
+            pending.ordered |= matches!(pending.kind, Kind::Limit | Kind::Patch);
             self.status.store(cx, state);
             self.has_progressed = true;
         }
@@ -398,6 +401,10 @@ impl Execution {
     }
 
     fn advance_once(&mut self, cx: &mut Context<'_>, state: &mut RunState) -> bool {
+        if let Err(blocked) = matching::check_next_outcome(&self.history) {
+            self.block(blocked);
+            return false;
+        }
         self.kept_request.keep_if_due(state, &mut self.history, &mut self.compensation);
         let undecided = (&self.tentative, self.deferred.len());
         let next = self.delivery.next(state, &self.history, &self.host, undecided);

@@ -114,7 +114,7 @@ fn find_cut(journal: &[Entry], is_cut: impl Fn(&str) -> bool, is_pending: bool) 
             Event::Retried => is_failing = false,
             _ if entry.kind.is_none() || !is_cut(&entry.name) => {}
             _ if is_failing && entry.abandoned && entry.error.is_some() => {
-                stopped = stopped.or(Some(at))
+                stopped.get_or_insert(at);
             }
             _ => return Some(at),
         }

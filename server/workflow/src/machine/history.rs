@@ -16,7 +16,7 @@ use super::{
     voided,
 };
 use crate::{
-    journal::{Entry, Event, Kind, REPLACES_CHILD, UNDO_PREFIX, is_loser, label},
+    journal::{Entry, Event, Kind, REPLACES_CHILD, UNDO_PREFIX, label},
     pending::{Pending, Stop},
     value::{Metadata, Value},
 };
@@ -32,6 +32,8 @@ pub(super) struct Known {
     pub(super) follows: String,
     /// True once this execution has requested the operation.
     pub(super) is_requested: bool,
+    /// True if this execution has requested a signal without a timeout.
+    pub(super) needs_signal: bool,
     pub(super) is_refused: bool,
     pub(super) has_succeeded: bool,
     /// True if the operation began without a compensation, and has not failed.
@@ -46,7 +48,7 @@ pub(super) struct Known {
     pub(super) ended_at: i64,
     /// The operation's place in a race: its last entry, or the arrival of the signal that it has received. It is 0 for
     /// the entries that an inner race adds when it is decided, and for an operation that precedes missed events.
-    occurred: u64,
+    pub(super) occurred: u64,
     /// The entry with which it ended, until it is released.
     outcome: Option<Box<Entry>>,
     /// The index of the request that waits for the operation.
@@ -125,6 +127,7 @@ impl History {
             Event::Sent | Event::AttemptFailed => _ = self.signals.on_operation(&entry),
             Event::Ended => self.on_ended(number, entry),
             Event::EndedLate => self.undo.on_ended_late(number, entry),
+            Event::Stopped => self.on_stopped(&entry, rank),
             Event::Cancelled => self.decisions.on_cancelled(entry, rank, &mut self.order),
             Event::Failing => self.decisions.on_failing(rank, &mut self.order),
             // An approval of the original run does not approve its fork.
@@ -148,9 +151,6 @@ impl History {
         if is_race {
             self.signals.on_race(&entry.name, &entry.target);
             self.decisions.on_race(&entry, rank, &mut self.order);
-            if entry.ordered {
-                self.abandon_late_outcomes(&entry, rank);
-            }
         } else if entry.kind == Some(Kind::Patch) {
             self.patches.on_ended(&entry, rank);
         }
@@ -176,15 +176,18 @@ impl History {
         known.outcome = Some(Box::new(entry));
     }
 
-    /// A prompt decision would have stopped these operations of the race's losers, which have ended in the meantime.
-    fn abandon_late_outcomes(&mut self, race: &Entry, decided: Rank) {
-        let prefix = format!("{}/", race.name);
-        let known = self.known.range_mut(prefix.clone()..);
-        for (name, known) in known.take_while(|(name, _)| name.starts_with(&prefix)) {
-            let is_late = known.ended > Some(decided) && is_loser(name, &race.name, &race.target);
-            if let Some(outcome) = known.outcome.as_mut().filter(|_| is_late) {
-                outcome.abandoned |= outcome.is_replaceable();
-            }
+    /// Replaces an outcome with an error. A wait ends at once then, while an effect still takes its time.
+    fn on_stopped(&mut self, stop: &Entry, rank: Rank) {
+        let Some(known) = self.known.get_mut(&stop.name) else { return };
+        let Some((outcome, ended)) = known.outcome.as_mut().zip(known.ended) else { return };
+        outcome.abandoned = true;
+        if !known.kind.has_effect() {
+            outcome.error = Some(Box::new(Stop::Abandoned.error_of(&stop.name)));
+            outcome.at = stop.at;
+            outcome.before = stop.before;
+            known.ended = Some(rank);
+            known.occurred = 0;
+            self.order.replace(&stop.name, ended, rank);
         }
     }
 
@@ -216,6 +219,7 @@ impl History {
             arguments: entry.arguments.clone(),
             follows: entry.follows.clone(),
             is_requested: false,
+            needs_signal: false,
             is_refused: entry.refused,
             has_succeeded: false,
             lacks_undo: !entry.undo && entry.error.is_none(),
@@ -233,6 +237,10 @@ impl History {
 
     pub(super) fn get(&self, name: &str) -> Option<&Known> {
         self.known.get(name)
+    }
+
+    pub(super) fn get_mut(&mut self, name: &str) -> Option<&mut Known> {
+        self.known.get_mut(name)
     }
 
     /// Returns true if this execution has requested the operation.
@@ -257,7 +265,7 @@ impl History {
             .is_some_and(|it| it.kind == Some(Kind::Limit) && it.error.is_none() && !it.abandoned)
     }
 
-    /// Returns true if the function is going to receive an error, because the operation has lost a race.
+    /// Returns true if the function is going to receive an error, because it has stopped the operation.
     pub(super) fn is_abandoned(&self, name: &str) -> bool {
         self.get(name).and_then(|it| it.outcome.as_deref()).is_some_and(|it| it.abandoned)
     }
@@ -307,13 +315,20 @@ impl History {
         Some((*rank, self.known.get(name)?.outcome.as_deref()?))
     }
 
+    /// Returns the outcomes for which the function waits, and on whose places no stored decision depends.
+    pub(super) fn unfixed_outcomes(&self) -> impl Iterator<Item = &Entry> {
+        self.order.unfixed().filter_map(|name| self.known.get(name)?.outcome.as_deref())
+    }
+
     /// Takes the next outcome that may be released, with the request that waits for it.
     pub(super) fn release(&mut self) -> Option<(u32, Box<Entry>)> {
         self.order.peek()?;
         let name = self.order.pop()?;
         let known = self.known.get_mut(&name)?;
         let outcome = known.outcome.take()?;
-        self.patches.on_released(known.kind, known.ended?);
+        let rank = known.ended?;
+        self.patches.on_released(known.kind, rank);
+        self.errors.on_released(rank.entry());
         Some((self.take_waiter(&name)?, outcome))
     }
 

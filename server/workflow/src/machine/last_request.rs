@@ -116,8 +116,16 @@ impl LastRequest {
         }
         let may_restart = self.may_restart(state);
         let WorkflowRequest { index, request, .. } = self.request;
-        let is_cut_short =
-            |it: &&Pending| it.shielded && it.stop.is_none() && !it.is_compensation();
+        // A wait that has lost a shielded race is no clean-up.
+        let has_lost = |it: &Pending| {
+            it.kind.is_wait()
+                && history
+                    .decisions
+                    .has_lost(&it.name, 0, |race| (1..=race.entry()).contains(&it.group))
+        };
+        let is_cut_short = |it: &&Pending| {
+            it.shielded && it.stop.is_none() && !it.is_compensation() && !has_lost(it)
+        };
         let cut_short = state.waiting.iter().find(is_cut_short).map(|it| it.name.clone());
         if let Some(name) = cut_short {
             warn_of_clean_up(cx, state, &name);

@@ -24,7 +24,9 @@ pub(super) fn check(
 ) -> Result<(), Box<Blocked>> {
     let name = &request.name;
     let sent = history.sent.remove(name);
-    let Some(known) = history.get(name) else { return Ok(()) };
+    let Some(known) = history.get_mut(name) else { return Ok(()) };
+    known.needs_signal =
+        matches!(&request.request, Some(Request::Signal(wait)) if wait.timeout_ms.is_none());
     if known.kind != kind || known.target != target && !matches!(kind, Kind::Race | Kind::Limit) {
         let recorded = (name.clone(), label(known.kind, name, &known.target));
         return Err(explain_fork(history, code_changed(recorded, describe(request))));
@@ -55,6 +57,21 @@ pub(super) fn check(
         warn(cx, state, "ARGUMENTS_CHANGED", other_arguments(kind, name));
     }
     Ok(())
+}
+
+/// Keeps a wait from ending without its signal after a deploy has removed its timeout.
+pub(super) fn check_next_outcome(history: &History) -> Result<(), Box<Blocked>> {
+    let Some((_, next)) = history.peek() else { return Ok(()) };
+    let has_timed_out = next.value.is_none() && next.error.is_none() && !next.abandoned;
+    if !has_timed_out || !history.get(&next.name).is_some_and(|it| it.needs_signal) {
+        return Ok(());
+    }
+    let text = format!(
+        "the wait {:?} has timed out, but the code no longer gives it a timeout. Keep the timeout for older runs with \
+         `patched`",
+        next.name
+    );
+    Err(Box::new(Blocked { recorded: next.name.clone(), ..*Blocked::new("CODE_CHANGED", text) }))
 }
 
 /// Checks a function that is idle or has ended. A removed condition looks like a rollback, so both only warn.

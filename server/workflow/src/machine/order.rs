@@ -75,6 +75,22 @@ impl Order {
         self.unreleased.remove(&rank);
     }
 
+    /// Moves an outcome to an earlier place.
+    pub(super) fn replace(&mut self, name: &str, old: Rank, new: Rank) {
+        let is_required = self.unreleased.remove(&old).unwrap_or_default();
+        self.add(new, is_required);
+        self.fix(new);
+        if self.awaited.remove(&(old, name.to_owned())) {
+            self.add_waiter(new, name);
+        }
+    }
+
+    /// Returns the names of the awaited outcomes, if new ones may be placed before them.
+    pub(super) fn unfixed(&self) -> impl Iterator<Item = &String> {
+        let is_open = self.is_open();
+        self.awaited.iter().filter(move |it| is_open && it.0 != Rank::FIRST).map(|it| &it.1)
+    }
+
     pub(super) fn add_waiter(&mut self, rank: Rank, name: &str) {
         self.awaited.insert((rank, name.to_owned()));
     }

@@ -2,7 +2,7 @@
 //!
 //! Each such wait costs a round trip, so it applies only where the reaction can put another outcome first.
 
-use super::{history::History, host::HostLink, order::Rank};
+use super::{errors::has_effect, history::History, host::HostLink, order::Rank};
 use crate::{
     context::Context,
     journal::{Entry, Kind},
@@ -59,6 +59,12 @@ impl Pacing {
         history.is_replayed()
             && history.order.is_open()
             && history.peek().is_some_and(|(_, next)| !is_stopped_wait(next))
+    }
+
+    /// Returns true if the next outcome is an error. A retry must not take the requests on their way for its handlers.
+    pub(super) fn may_request_precede(history: &History) -> bool {
+        let is_failure = |it: &Entry| it.error.is_some() && !it.abandoned && has_effect(it);
+        history.is_replayed() && history.peek().is_some_and(|(_, next)| is_failure(next))
     }
 
     /// Returns true if the loser of a race may be about to request its clean-up.

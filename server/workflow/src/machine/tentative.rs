@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use callboard_types::Tick;
 
-use super::{history::History, lifecycle::warn, sending::release_permit};
+use super::{history::History, late_outcomes, lifecycle::warn, sending::release_permit};
 use crate::{
     context::Context,
     journal::{Entry, Event, Kind, branch_of, is_loser},
@@ -52,8 +52,22 @@ impl Tentative {
         self.since.get_or_insert(now);
     }
 
-    pub(super) fn abandon(&mut self, name: &String, state: &RunState, now: Tick) {
-        if state.waiting.position(name).is_some() && !self.abandoned.contains(name) {
+    /// Returns true if one of the decisions stops the operation.
+    pub(super) fn stops(&self, name: &String) -> bool {
+        self.has_lost(name) || self.abandoned.contains(name)
+    }
+
+    pub(super) fn abandon(
+        &mut self,
+        name: &String,
+        state: &RunState,
+        history: &History,
+        now: Tick,
+    ) {
+        // In a replay, the function may have received the outcome before.
+        let is_late =
+            || history.is_replayed() && history.unfixed_outcomes().any(|it| it.name == *name);
+        if (state.waiting.position(name).is_some() || is_late()) && !self.abandoned.contains(name) {
             self.abandoned.push(name.clone());
             self.since.get_or_insert(now);
         }
@@ -105,7 +119,6 @@ impl Tentative {
                 name: race.clone(),
                 target: winner.clone(),
                 before: *before,
-                ordered: !cx.has_old_nodes,
                 ..entry
             });
         }
@@ -131,6 +144,10 @@ impl Tentative {
             warn(cx, state, "STEP_NOT_AWAITED", text);
         }
         state.waiting.stop(cx, Stop::Abandoned, |it| abandoned.contains(&it.name));
+        late_outcomes::stop(cx, history, |it| {
+            let has_lost = races.iter().any(|(race, winner, _)| is_loser(&it.name, race, winner));
+            has_lost && !it.shielded || abandoned.contains(&it.name)
+        });
         races.into_iter().map(|(race, ..)| race).collect()
     }
 }

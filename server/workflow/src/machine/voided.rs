@@ -53,6 +53,11 @@ fn add_lost_permits(entries: &[Entry], voided: &mut BTreeSet<u64>) {
     let mut has_lost_permits = false;
     let mut limits = BTreeSet::new();
     let mut winners = BTreeMap::new();
+    let stops = entries
+        .iter()
+        .zip(0..)
+        .filter(|(it, at)| it.event == Event::Stopped && !voided.contains(at));
+    let stopped = BTreeSet::from_iter(stops.map(|(it, _)| it.name.as_str()));
     for (at, entry) in entries.iter().enumerate().rev() {
         let number = at as u64;
         let name = entry.name.as_str();
@@ -63,7 +68,8 @@ fn add_lost_permits(entries: &[Entry], voided: &mut BTreeSet<u64>) {
             let is_repeated = !limits.insert(name);
             let has_lost_race = races_of(name)
                 .any(|(race, branch)| winners.get(race).is_some_and(|winner| branch != *winner));
-            let needs_no_permit = has_lost_race || entry.ordered && entry.error.is_some();
+            let needs_no_permit =
+                has_lost_race || stopped.contains(name) || entry.ordered && entry.error.is_some();
             voided
                 .extend((has_lost_permits && (is_repeated || !needs_no_permit)).then_some(number));
         }
@@ -80,11 +86,12 @@ struct Failures {
 }
 
 impl Failures {
-    /// Returns true if the next entry is an error, a race that an error has decided, or a repeatable operation.
+    /// Returns true if the next entry is an error, a stop, a race that an error has decided, or a repeatable operation.
     fn include(&mut self, entry: &Entry) -> bool {
         match entry.event {
             Event::Retried => *self = Self::default(),
             Event::Cancelled | Event::Failing => self.is_closed = true,
+            Event::Stopped => return true,
             Event::Ended if entry.kind == Some(Kind::Race) => {
                 let winner = format!("{}/{}/", entry.name, entry.target);
                 let first = self.operations.range(winner.clone()..).next();

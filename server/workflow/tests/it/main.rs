@@ -7,3 +7,4 @@ mod formats;
 mod limiter;
 mod limits;
 mod replay;
+mod requests_in_transit;
