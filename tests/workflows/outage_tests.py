@@ -81,6 +81,16 @@ def test_a_cancelled_listener_first_receives_the_earlier_signals(app):
     assert (run.names(), run.state()["unread"]) == (["flush"], {"item": 1})
 
 
+def test_a_run_that_has_not_begun_receives_its_signal_before_a_cancellation(app):
+    app.deploy()
+    run = app.start(note("got", signal("item")), catch(signal("end")), shielded(step("flush")))
+    run.signal("item", 1)
+    run.call("cancel")
+    app.deploy("v1")
+    run.reaches("cancelled")
+    assert (run.names("note"), run.names()) == (["got"], ["flush"])
+
+
 def test_a_cancellation_reaches_a_function_that_restarts_after_each_signal(app):
     item = note("got", signal("item"))
     last = [catch(item), shielded(step("release"))]

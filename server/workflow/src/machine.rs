@@ -183,8 +183,8 @@ impl Run {
             return Ok(());
         }
         self.state.check_unfinished()?;
-        let needs_no_host =
-            self.has_not_begun || self.state.blocked.is_some() && !self.state.has_undo;
+        let has_no_events = self.has_not_begun && self.state.unread_signals == 0;
+        let needs_no_host = has_no_events || self.state.blocked.is_some() && !self.state.has_undo;
         lifecycle::cancel(cx, &mut self.state, lifecycle::cancellation("cancelled", reason, by));
         if needs_no_host {
             self.end(cx, End::Failed);

@@ -111,11 +111,8 @@ impl HostLink {
     /// because a host may pause its unread waits only at a quick check.
     pub(super) fn await_reaction(&mut self, cx: &mut Context<'_>) -> bool {
         if self.quick == Check::NotSent {
-            // The time for which the function was idle must not count as the time that it takes to answer.
-            if self.has_reacted {
-                self.on_activity(cx.now.tick);
-            }
-            self.idle = Check::NotSent;
+            // The time for which the function has waited must not count as the time that it takes to answer.
+            self.on_activity(cx.now.tick);
             self.quick = Check::Sent(self.send_check(cx, true));
         }
         self.quick == Check::Confirmed

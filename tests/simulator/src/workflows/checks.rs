@@ -81,6 +81,9 @@ impl Checks {
                     self.acknowledged.insert(operation.clone());
                 }
                 self.recorded.insert(operation);
+            } else if entry.event == Event::Stopped {
+                // Like a race's winner, a loser's outcome counts only once something depends on it.
+                self.seen.remove(&(run.token.clone(), entry.name));
             }
         }
         let is_timer = |item| Item::decode(item).is_ok_and(|it| it.id().ends_with("/timer"));
