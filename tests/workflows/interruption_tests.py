@@ -270,6 +270,16 @@ def test_a_wait_does_not_time_out_after_a_deploy_has_removed_its_timeout(app):
     assert (run.blocked()["recorded"], run.names()) == ("approved", [])
 
 
+def test_a_branch_that_a_deploy_adds_to_a_waiting_race_gets_a_warning(app):
+    old = {"approved": [signal("approved")]}
+    new = race("r", **old, expired=[sleep("due", DAY)])
+    run = app.start(version(v1=[race("r", **old)], v2=[new])).suspends("r/approved/approved")
+    app.deploy("v2")
+    run.signal("approved")
+    run.result()
+    assert [it["reason"] for it in run.state()["warnings"]] == ["OPERATION_ADDED"]
+
+
 def test_a_replay_that_starts_parallel_steps_in_another_order_warns(app, language):
     branches = [[step(name, value=name)] for name in "abc"]
     fan_out = version(v1=[parallel(*branches)], v2=[parallel(*branches[::-1])])

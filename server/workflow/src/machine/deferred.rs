@@ -22,11 +22,20 @@ pub struct Asked {
     pub follows: String,
     /// The entry of the latest error that the function had received. The state machine sets it.
     pub after_error: u64,
+    /// True if an earlier execution has got further than the function. The state machine sets it.
+    pub precedes_idle_point: bool,
 }
 
 impl From<WorkflowRequest> for Asked {
     fn from(request: WorkflowRequest) -> Self {
-        Self { request, rejection: None, json: None, follows: String::new(), after_error: 0 }
+        Self {
+            request,
+            rejection: None,
+            json: None,
+            follows: String::new(),
+            after_error: 0,
+            precedes_idle_point: false,
+        }
     }
 }
 

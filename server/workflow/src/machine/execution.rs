@@ -199,7 +199,12 @@ impl Execution {
                 let follows =
                     self.request_order.on_request(cx, state, &self.history, &asked.request);
                 let after_error = self.history.errors.received;
-                self.on_operation(cx, state, Asked { follows, after_error, ..asked });
+                let precedes_idle_point = !self.history.patches.is_past_idle_point();
+                self.on_operation(
+                    cx,
+                    state,
+                    Asked { follows, after_error, precedes_idle_point, ..asked },
+                );
             }
         }
         if self.deferred.is_full() {
@@ -304,6 +309,9 @@ impl Execution {
                 Err(blocked) => return self.block(blocked),
             };
         self.delivery.catch_up.on_begun(cx, &self.history, &pending);
+        if asked.precedes_idle_point {
+            matching::warn_of_added(cx, state, &pending);
+        }
         pending.follows.clone_from(&asked.follows);
         pending.after_error = asked.after_error;
         pending.ordered =
