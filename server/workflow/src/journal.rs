@@ -161,9 +161,9 @@ pub struct Entry {
     /// If not 0, the function has received this outcome before the outcome in the entry with this number.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) before: u64,
-    /// True if a limit, a patch or a signal has reached the function in the journal's order. This is false in format 1, and
-    /// for a limit or a patch that new code has added in front of stored operations. For an operation with an effect, true if
-    /// it began after an error that the function had not received when it requested the operation.
+    /// True if a limit, a patch or a signal has reached the function in the journal's order. This is false in format 1,
+    /// and for a limit or a patch that new code has added in front of stored operations. For an operation with an effect,
+    /// true if it began after an error that the function had not received when it requested the operation.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) ordered: bool,
     /// How long after its due time a wait has ended, in milliseconds.

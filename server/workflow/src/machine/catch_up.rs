@@ -1,8 +1,8 @@
 //! Lets a function receive the events that it has missed, as if it had been running.
 //!
-//! The events are outcomes, signals, past deadlines and the run's cancellation. They reach the function one at a time, oldest
-//! first. An *instant* operation takes no time, so it precedes the next event. Steps, calls and children wait for the last
-//! one, or a branch would start a step in a race that it has long lost.
+//! The events are outcomes, signals, past deadlines and the run's cancellation. They reach the function one at a time,
+//! oldest first. An *instant* operation takes no time, so it precedes the next event. Steps, calls and children wait for
+//! the last one, or a branch would start a step in a race that it has long lost.
 
 use std::collections::BTreeSet;
 
@@ -33,7 +33,7 @@ enum Phase {
 /// When an operation ends that does not have to wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Due {
-    Instantly,
+    AtOnce,
     /// A deadline that has passed, in Unix milliseconds.
     At(i64),
 }
@@ -52,7 +52,7 @@ impl Due {
             Request::Patch(_) => history.is_past_earlier_executions(),
             _ => false,
         };
-        is_instant.then_some(Self::Instantly)
+        is_instant.then_some(Self::AtOnce)
     }
 }
 
@@ -133,7 +133,7 @@ impl CatchUp {
         self.observe(state, history, 1);
         // The wait with which this operation races may follow.
         let may_race = match Due::of(cx, history, request) {
-            Some(Due::Instantly) => !history.signals.is_empty() || history.peek().is_some(),
+            Some(Due::AtOnce) => !history.signals.is_empty() || history.peek().is_some(),
             Some(Due::At(_)) => true,
             None => false,
         };
@@ -209,7 +209,7 @@ impl CatchUp {
         let (due, name) = candidates.min_by_key(|it| it.0)?;
         let mut waits = state.waiting.iter().filter(|it| it.has_signal);
         match due {
-            Due::Instantly => {
+            Due::AtOnce => {
                 // A wait that began together with the operation polls for a signal that had arrived by then.
                 let is_polled = waits.any(|it| {
                     self.recent_waits.contains(&it.name)
