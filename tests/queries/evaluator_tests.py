@@ -119,7 +119,7 @@ class Comparison:
     def check(self, query: Query) -> None:
         actors = self.model.actors
         description = f"{query.sql}\n{query.parameters}"
-        start = now()
+        start = self.model.earliest_now()
         try:
             rows = self.read(query, listSize=LIST_SIZE)
             # Few pages keep the test fast, because most plans repeat their work for each page.

@@ -17,17 +17,14 @@ TICKETS = [f"t{number}" for number in range(150)] + ["T1", "ö", "t1 ", "😀"]
 TIMES = "SELECT _key, _created AS created, _updated AS updated FROM Ticket"
 KEYS = {"Ticket": TICKETS, "Agent": schema.AGENTS, "Team": schema.TEAMS}
 STATES = {"Ticket": schema.random_ticket, "Agent": schema.random_agent, "Team": schema.random_team}
+# Stored times are rounded down to milliseconds.
+ROUNDING = timedelta(milliseconds=1)
+# Cluster time lags behind the machine's clock by up to the round trip of a lease renewal.
+CLUSTER_LAG_MAX = timedelta(seconds=1)
 
 
 def now() -> datetime:
     return datetime.now(timezone.utc)
-
-
-def timed(commit: Callable[[], object]) -> tuple[datetime, datetime]:
-    """Returns the earliest and the latest time in milliseconds at which the commit happened."""
-    start = now() - timedelta(milliseconds=1)
-    commit()
-    return start, now()
 
 
 class Model:
@@ -45,6 +42,16 @@ class Model:
     def call(self, actor_type: str, key: str, action: str, **argument: Any) -> None:
         self.writer.call(f"{actor_type}/{quote(key)}/{action}", **argument)
 
+    def earliest_now(self) -> datetime:
+        """Returns the earliest time that a node's clock can show."""
+        return now() - (CLUSTER_LAG_MAX if len(self.app.nodes) > 1 else ROUNDING)
+
+    def timed(self, commit: Callable[[], object]) -> tuple[datetime, datetime]:
+        """Returns the earliest and the latest time that the commit can store."""
+        start = self.earliest_now()
+        commit()
+        return start, now()
+
     def record(self, actor_type: str, key: str, state: State, window: tuple) -> None:
         if actor_type == "Ticket":
             self.windows.setdefault(key, {"_created": window})["_updated"] = window
@@ -52,12 +59,12 @@ class Model:
 
     def write(self, actor_type: str, key: str, fields: State) -> None:
         fields = fields | {"serial": next(self.serials)}
-        window = timed(lambda: self.call(actor_type, key, "set", **fields))
+        window = self.timed(lambda: self.call(actor_type, key, "set", **fields))
         self.record(actor_type, key, self.actors[actor_type].get(key, {}) | fields, window)
 
     def load(self, actor_type: str, states: dict[str, State]) -> None:
         states = {key: state | {"serial": next(self.serials)} for key, state in states.items()}
-        window = timed(lambda: self.app.load(actor_type, states))
+        window = self.timed(lambda: self.app.load(actor_type, states))
         for key, state in states.items():
             self.record(actor_type, key, state, window)
 
