@@ -19,6 +19,7 @@ from programs import (
     parallel,
     race,
     restart,
+    scope,
     signal,
     sleep,
     step,
@@ -104,6 +105,13 @@ def test_a_fork_runs_only_the_later_operations(app):
     assert fork.names() == ["b"]
     assert fork.events()[0]["key"] != source.events()[1]["key"]
     assert source.rejection("fork", {"from": fork.id, "before": "b"}) == "RUN_CONFLICT"
+
+
+def test_a_fork_suggests_the_name_with_its_scope(app):
+    source = app.start(scope("item", step("pack")))
+    source.result()
+    request = {"from": source.id, "before": "pack"}
+    assert 'one is named "item/pack"' in app.node.fail(f"{app.run().actor}/fork", request)[1]
 
 
 def test_a_fork_waits_for_its_own_signal(app):

@@ -223,6 +223,8 @@ def test_check_names_the_runs_that_would_block_and_runs_nothing(host, tmp_path):
         crashing = app.start(version(v1=[], v2=[THROW]), signal("go")).waits("go")
         app.start(step("a", until="never")).logs("a")
         app.start(step("a", undo={"until": "never"}), fail("NO")).logs("a", "undo")
+        timed = parallel([signal("go")], [sleep("due", DAY)])
+        added = app.start(version(v1=[signal("go")], v2=[timed])).suspends("go")
         slot = limit("slot", "k", concurrency=99)
         for _ in range(20):
             app.start(slot, call("c", "Ledger/k/add"), signal("go"), change).waits("go")
@@ -235,8 +237,12 @@ def test_check_names_the_runs_that_would_block_and_runs_nothing(host, tmp_path):
             arguments = ["types", "check", "Script", "-o", "json", "--", *host_command(host)]
             return command(app, *arguments, code=code, env=env)
 
-        assert "can continue the 25 unfinished runs" in check("v1", 0).stderr
-        blocked = {it["run"]: it for it in json.loads(check("v2", 1).stdout)["items"]}
+        unchanged = check("v1", 0).stderr
+        assert "can continue the 26 unfinished runs" in unchanged
+        assert "would get" not in unchanged
+        changed = check("v2", 1)
+        assert f"{added.actor} would get OPERATION_ADDED" in changed.stderr
+        blocked = {it["run"]: it for it in json.loads(changed.stdout)["items"]}
         assert blocked.keys() == {renamed.actor, crashing.actor}
         assert [blocked[renamed.actor][it] for it in ["recorded", "requested"]] == ["old", "new"]
         assert "boom" in blocked[crashing.actor]["message"]

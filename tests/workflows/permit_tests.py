@@ -170,7 +170,11 @@ def test_a_limit_can_move_to_a_step(app, key):
 def test_a_run_that_waits_for_its_own_permit_is_blocked_until_it_releases_it(app, key):
     fix = version(v1=[], v2=[RELEASE])
     run = app.start(limit("slot", key, concurrency=1), fix, limit("again", key, concurrency=1))
-    assert "holds all permits" in run.reaches("blocked")["blocked"]["message"]
+    blocked = run.blocked()
+    assert "holds all permits" in blocked["message"]
+    tries = run.state()["executions"] + 2
+    later = run.until(lambda state: state["executions"] >= tries and "blocked" in state)
+    assert later["blocked"]["since"] == blocked["since"], "a try must not unblock the run"
     app.deploy("v2")
     run.reaches("completed")
 

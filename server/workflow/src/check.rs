@@ -6,12 +6,14 @@ use callboard_proto::{
 };
 use callboard_types::{Tick, workflows::EXECUTE};
 
-use crate::{Asked, Blocked, Context, Entry, Now, Run, RunState, Value};
+use crate::{Asked, Blocked, Context, Entry, Now, Run, RunState, Value, Warning};
 
 /// The replay of one run for `callboard types check`. It uses the node's own state machine, so it cannot judge differently.
 #[derive(Debug)]
 pub struct ReplayCheck {
     run: Run,
+    /// The number of warnings that the stored run has.
+    old_warnings: usize,
 }
 
 impl ReplayCheck {
@@ -28,6 +30,7 @@ impl ReplayCheck {
         state.crashes = 0;
         // An undecodable input must count as a problem of the code.
         state.restarts += 1;
+        let old_warnings = state.warnings.len();
         let mut run = Run::load(state);
         let mut cx = context(now);
         run.begin_read();
@@ -43,7 +46,7 @@ impl ReplayCheck {
             ..Turn::default()
         });
         let execution = run.on_dispatched(&cx, turn_id);
-        (Self { run }, turn.map(|turn| Turn { execution, ..turn }))
+        (Self { run, old_warnings }, turn.map(|turn| Turn { execution, ..turn }))
     }
 
     /// Handles a request, or with `None` only the passing of time. Returns the frames for the host.
@@ -70,6 +73,12 @@ impl ReplayCheck {
     #[must_use]
     pub fn next_wake(&self, now: Tick) -> Tick {
         self.run.next_wake(now)
+    }
+
+    /// Returns the warnings that the program has added so far.
+    #[must_use]
+    pub fn new_warnings(&self) -> &[Warning] {
+        self.run.state().warnings.get(self.old_warnings..).unwrap_or_default()
     }
 
     /// Returns the result once the replay has ended. The caller must then cancel the turn.

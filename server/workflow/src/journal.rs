@@ -162,8 +162,7 @@ pub struct Entry {
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) before: u64,
     /// True if a limit, a patch or a signal has reached the function in the journal's order. This is false in format 1,
-    /// and for a limit or a patch that new code has added in front of stored operations. For an operation with an effect,
-    /// true if it began after an error that the function had not received when it requested the operation.
+    /// and for a limit or a patch that new code has added in front of stored operations.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) ordered: bool,
     /// How long after its due time a wait has ended, in milliseconds.
@@ -178,6 +177,9 @@ pub struct Entry {
     /// The entry of the latest error that the function had received when it requested the operation.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) after_error: u64,
+    /// True if the function had requested an effect before it received an error, although the effect began after it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) precedes_error: bool,
     /// The last checkpoint of a step that has failed. A retry of the run continues from it.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) checkpoint: Option<Box<Value>>,

@@ -3,6 +3,7 @@
 //! An unfinished run is always [`active`](RunState::active), has a [due time](RunState::next_due), or waits for a signal or
 //! a message. The caller stores an inbox row for the first case and a timer for the second, in the same commit as the state.
 
+mod asked;
 mod attempts;
 mod catch_up;
 mod checkpoints;
@@ -20,6 +21,9 @@ mod fork;
 mod history;
 mod host;
 mod idle;
+mod idle_point;
+mod ignored_fields;
+mod known;
 mod last_request;
 mod late_outcomes;
 mod lifecycle;
@@ -58,14 +62,15 @@ use callboard_proto::{
 use callboard_types::{CallError, Tick};
 
 pub use self::{
-    deferred::Asked,
+    asked::Asked,
     errors::Repeats,
     fork::{ForkSource, fork},
     request::{check_signal_name, retry_policy},
     sending::ENDS_STREAM_ENTRY,
 };
 use self::{
-    ending::End, execution::Execution, history::History, setbacks::Setbacks, updates::Unclaimed,
+    ending::End, execution::Execution, history::History, idle_point::IdlePoint, setbacks::Setbacks,
+    updates::Unclaimed,
 };
 use crate::{
     context::{Context, Count},
@@ -298,7 +303,7 @@ impl Run {
                 let mut history = History::load(entries);
                 // `callboard types check` reads the journal after the state, so an operation may have ended since.
                 self.state.waiting.0.retain(|pending| history.add_pending(pending));
-                history.patches.expect_idle_point(&self.state);
+                history.idle_point = IdlePoint::of(&self.state);
                 self.state.waiting.interrupt(cx, 0, None);
                 self.setbacks.on_prepared(cx, &self.state);
                 let unclaimed = std::mem::take(&mut self.unclaimed);

@@ -169,6 +169,8 @@ pub struct Pending {
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) after_error: u64,
     #[serde(skip_serializing_if = "is_default")]
+    pub(crate) precedes_error: bool,
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) follows: String,
 }
 
@@ -202,6 +204,7 @@ impl Pending {
             arguments: self.arguments.clone(),
             ordered: self.ordered,
             after_error: self.after_error,
+            precedes_error: self.precedes_error,
             shielded: self.shielded && event == Event::Ended,
             follows: if event == Event::Ended { self.follows.clone() } else { String::new() },
             ..Entry::new(event)

@@ -8,6 +8,7 @@ mod host;
 mod preview;
 mod replay;
 mod sample;
+mod warnings;
 
 use std::{
     ffi::OsString,

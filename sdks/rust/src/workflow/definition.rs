@@ -126,7 +126,7 @@ impl WorkflowType {
     {
         let WorkflowRef { name, input, result } = workflow;
         let function: Arc<Function> = Arc::new(move |wf, payload| {
-            let value = decode_received(wf.execution, "input", input, &payload)?;
+            let value = decode_received(wf.execution, ("input", None), input, &payload)?;
             let run = function(wf, value);
             Ok(run.map(move |value| Ok(result.encoder.encode("result", &value?)?)).boxed())
         });

@@ -5,6 +5,7 @@ use std::panic::Location;
 use callboard_proto::host::v1::WorkflowNotice;
 
 const ERROR_NOT_RESTORED: &str = "ERROR_NOT_RESTORED";
+pub(super) const FIELD_IGNORED: &str = "FIELD_IGNORED";
 const FIELD_NOT_RESTORED: &str = "FIELD_NOT_RESTORED";
 const FOREIGN_WAIT: &str = "FOREIGN_WAIT";
 const NATIVE_CONCURRENCY: &str = "NATIVE_CONCURRENCY";
@@ -113,6 +114,14 @@ pub(super) fn renamed_field(name: &str, field: &str) -> WorkflowNotice {
          field; if you have renamed the field, read the old name too, with #[serde(alias)]"
     );
     warning(FIELD_NOT_RESTORED, message)
+}
+
+pub(super) fn ignored_field(subject: &str, field: &str) -> WorkflowNotice {
+    let message = format!(
+        "the {subject} has the field {field:?}, which its type no longer reads, and lacks another field; if you have \
+         renamed the field, read the old name too, with #[serde(alias)]"
+    );
+    warning(FIELD_IGNORED, message)
 }
 
 pub(super) fn unfit_value(name: &str, blocks: bool) -> WorkflowNotice {

@@ -6,6 +6,7 @@ use callboard_proto::host::v1::{
     WorkflowEmpty, WorkflowNotice, WorkflowRequest, workflow_request::Request,
 };
 
+use super::notices::FIELD_IGNORED;
 use crate::{
     Result,
     raw::{RunningAttempt, TurnHandle},
@@ -73,9 +74,9 @@ impl Outbox {
     }
 
     pub(super) fn notice(&mut self, notice: WorkflowNotice) {
-        if self.turn.supports_updates()
-            && (notice.blocks || self.warnings.insert(notice.reason.clone()))
-        {
+        // The node compares the ignored fields with those of the first execution, so it needs each of them.
+        let key = if notice.reason == FIELD_IGNORED { &notice.message } else { &notice.reason };
+        if self.turn.supports_updates() && (notice.blocks || self.warnings.insert(key.clone())) {
             self.has_blocked |= notice.blocks;
             self.notify("", Request::Notice(notice));
         }

@@ -41,14 +41,14 @@ impl<T> ResultType<T> {
     }
 }
 
-/// Decodes the value of the signal that the wait `name` has received.
+/// Decodes the value of the signal `name`.
 pub(super) fn decode_signal<T>(
     execution: &Execution,
     name: &str,
     codec: Codec<T>,
     payload: &Payload,
 ) -> Result<T> {
-    let value = decode_received(execution, "signal", codec, payload);
+    let value = decode_received(execution, ("signal", Some(name)), codec, payload);
     value.inspect_err(|error| report_unfit(execution, name, error, false))
 }
 
@@ -59,16 +59,20 @@ fn report_unfit(execution: &Execution, name: &str, error: &Error, blocks: bool) 
     execution.operations.warn(notices::unfit_value(name, blocks));
 }
 
-/// Decodes the input or a signal, and warns of a default that differs each time, such as a random id.
+/// Decodes the input or a signal. Reports a field that may have been renamed, and a default that differs each time.
 pub(super) fn decode_received<T>(
     execution: &Execution,
-    subject: &str,
+    (subject, name): (&str, Option<&str>),
     codec: Codec<T>,
     payload: &Payload,
 ) -> Result<T> {
     let value = codec.decoder.decode(subject, payload)?;
-    if let Some((stored, first)) = compare(codec.encoder, payload, &value)
-        && let Ok(again) = codec.decode(payload)
+    let Some((stored, first)) = compare(codec.encoder, payload, &value) else { return Ok(value) };
+    if let Some(field) = find_renamed(&stored, &first) {
+        let named = name.map_or_else(|| subject.to_owned(), |name| format!("{subject} {name:?}"));
+        execution.operations.warn(notices::ignored_field(&named, field));
+    }
+    if let Ok(again) = codec.decode(payload)
         && let Some((_, second)) = compare(codec.encoder, payload, &again)
         && let Some(field) = find_generated(&stored, &first, &second)
     {

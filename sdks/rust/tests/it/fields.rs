@@ -103,6 +103,44 @@ async fn a_renamed_field_of_a_childs_result_is_reported() {
 }
 
 #[tokio::test]
+async fn a_renamed_field_of_an_input_or_a_signal_is_reported_only_after_a_deploy() {
+    async fn flow<I, S: Serialize + DeserializeOwned>(wf: Workflow<'_>, _: I) -> ActionResult {
+        wf.signal(Signal::<S>::json("charged")).await?;
+        Ok(wf.signal(GO).await.map(drop)?)
+    }
+    fn typed<I, S>() -> WorkflowType
+    where
+        I: Serialize + DeserializeOwned + Send + 'static,
+        S: Serialize + DeserializeOwned + Send + 'static,
+    {
+        WorkflowType::new(WorkflowRef::json("Flow"), flow::<I, S>)
+    }
+    let cases = [
+        (typed::<Charge, Charge>(), typed::<Renamed, Charge>(), Some("the input has")),
+        (typed::<Renamed, Charge>(), typed::<Renamed, Renamed>(), Some(r#"the signal "charged""#)),
+        (typed::<Renamed, Renamed>(), typed::<Renamed, Renamed>(), None),
+    ];
+    let charge = json!({"charge_id": "c1"});
+    for (first, second, expected) in cases {
+        let mut node = start(host(log()).workflow(first)).await;
+        let client = node.client().clone();
+        let run = client.workflow(FLOW, "r");
+        run.start(&charge).await.unwrap();
+        run.signal(Signal::json("charged"), &charge).await.unwrap();
+        node.settle().await.unwrap();
+        node.deploy(host(log()).workflow(second)).await.unwrap();
+        run.signal(GO, &json!(0)).await.unwrap();
+        run.result().await.unwrap();
+        let warnings = run.details().await.unwrap().warnings;
+        assert_eq!(warnings.len(), usize::from(expected.is_some()), "{warnings:?}");
+        for (warning, subject) in warnings.iter().zip(expected) {
+            assert_eq!(warning.reason, "FIELD_NOT_RESTORED");
+            assert!(warning.message.starts_with(subject), "{warning:?}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_stored_result_that_no_longer_fits_is_not_handled_as_a_failed_step() {
     async fn flow<T: Serialize + DeserializeOwned + Default + Send + 'static>(
         wf: Workflow<'_>,

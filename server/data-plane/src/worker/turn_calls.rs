@@ -79,7 +79,7 @@ pub(super) fn on_workflow_requests(
         prepare_request(executor, slot, &mut request);
         let json = status_as_json(executor, slot, &request);
         executor.step(slot, |actor, env, fx| {
-            let asked = Asked { rejection, json, ..request.into() };
+            let asked = Asked::new(request, rejection, json);
             actor.on_workflow_request(env, session, asked, fx);
         });
     }

@@ -3,7 +3,12 @@
 use callboard_proto::host::v1::{WorkflowRequest, workflow_request::Request};
 
 use super::{
-    custom_status::CustomStatus, deferred::Asked, foreign, history::History, lifecycle,
+    asked::Asked,
+    custom_status::CustomStatus,
+    foreign,
+    history::History,
+    ignored_fields::{self, FIELD_IGNORED},
+    lifecycle,
     tentative::Tentative,
 };
 use crate::{
@@ -24,6 +29,9 @@ pub(super) fn apply(
     match request {
         Some(Request::CustomStatus(value)) => {
             return status.set(cx, state, Value(value), asked.json);
+        }
+        Some(Request::Notice(notice)) if notice.reason == FIELD_IGNORED => {
+            ignored_fields::on_notice(cx, state, history, notice.message);
         }
         Some(Request::Notice(notice)) => return foreign::on_notice(cx, state, notice),
         Some(Request::Pause(is_paused)) => {

@@ -131,6 +131,15 @@ pub(super) fn missing(operation: &str) -> Box<Blocked> {
     Box::new(Blocked { recorded: operation.to_owned(), ..*Blocked::new("CODE_CHANGED", text) })
 }
 
+/// An SDK raises an exception for a missing `undo` too, so the node cannot tell that from a bug in it.
+pub(super) fn raised(operation: &str, exception: Option<Failure>) -> Box<Blocked> {
+    let message = format!(
+        "the operation {operation:?} must be compensated, but its `undo` is missing or has raised an exception; deploy \
+         corrected code. The `undo` of a call or a child must return a call, and not perform it"
+    );
+    Box::new(Blocked { message, exception, ..*missing(operation) })
+}
+
 /// Records that the function has ended without a result, and stops its operations. The first error of a run counts.
 pub(super) fn begin(
     cx: &mut Context<'_>,

@@ -13,8 +13,7 @@ use crate::{
 enum Cancellation {
     #[default]
     None,
-    /// Its place and its time.
-    Undelivered(Rank, i64),
+    Undelivered(Rank),
     /// New operations are refused.
     Delivered,
 }
@@ -40,11 +39,11 @@ impl Decisions {
 
     /// Returns true if the run is cancelled, and the function has not received that yet.
     pub(super) fn is_cancelling(&self) -> bool {
-        self.cancelling_since().is_some()
+        matches!(self.cancellation, Cancellation::Undelivered(_))
     }
 
     pub(super) fn cancelling_since(&self) -> Option<i64> {
-        if let Cancellation::Undelivered(_, at) = self.cancellation { Some(at) } else { None }
+        self.cancelled.as_deref().filter(|_| self.is_cancelling()).map(|(_, entry)| entry.at)
     }
 
     pub(super) fn has_delivered_cancellation(&self) -> bool {
@@ -67,7 +66,7 @@ impl Decisions {
     }
 
     pub(super) fn on_cancelled(&mut self, entry: Entry, rank: Rank, order: &mut Order) {
-        self.cancellation = Cancellation::Undelivered(rank, entry.at);
+        self.cancellation = Cancellation::Undelivered(rank);
         self.cancelled = Some(Box::new((rank.entry(), entry)));
         order.add(rank, true);
     }
@@ -88,11 +87,11 @@ impl Decisions {
 
     /// Returns true if the cancellation is the next event.
     pub(super) fn has_reached_cancellation(&self, order: &Order) -> bool {
-        matches!(self.cancellation, Cancellation::Undelivered(rank, _) if order.has_reached(rank))
+        matches!(self.cancellation, Cancellation::Undelivered(rank) if order.has_reached(rank))
     }
 
     pub(super) fn deliver_cancellation(&mut self, order: &mut Order) {
-        if let Cancellation::Undelivered(rank, _) = self.cancellation {
+        if let Cancellation::Undelivered(rank) = self.cancellation {
             self.cancellation = Cancellation::Delivered;
             order.remove(rank);
             self.add(rank, order);

@@ -3,41 +3,11 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use callboard_proto::host::v1::{WorkflowRequest, workflow_request::Request};
-use callboard_types::{CallError, limits};
+use callboard_types::limits;
 use prost::Message as _;
 
-use super::{history::History, permits, tentative::Tentative};
+use super::{asked::Asked, history::History, permits, tentative::Tentative};
 use crate::state::RunState;
-
-/// A host's request, with what the node has found out about it.
-#[derive(Debug)]
-pub struct Asked {
-    /// The request.
-    pub request: WorkflowRequest,
-    /// The error with which the requested call fails.
-    pub rejection: Option<Box<CallError>>,
-    /// The JSON form of a custom status that is a protobuf message.
-    pub json: Option<String>,
-    /// See [`Entry::follows`](crate::Entry::follows). The state machine sets it.
-    pub follows: String,
-    /// The entry of the latest error that the function had received. The state machine sets it.
-    pub after_error: u64,
-    /// True if an earlier execution has got further than the function. The state machine sets it.
-    pub precedes_idle_point: bool,
-}
-
-impl From<WorkflowRequest> for Asked {
-    fn from(request: WorkflowRequest) -> Self {
-        Self {
-            request,
-            rejection: None,
-            json: None,
-            follows: String::new(),
-            after_error: 0,
-            precedes_idle_point: false,
-        }
-    }
-}
 
 /// Requests that wait for the end of the replay, for other operations to end, or for the decision of a race.
 #[derive(Debug, Default)]
@@ -53,6 +23,10 @@ pub(super) struct Deferred {
 impl Deferred {
     pub(super) fn first(&self) -> Option<&WorkflowRequest> {
         self.queue.front().or(self.branches.first()).map(|asked| &asked.request)
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Asked> {
+        self.queue.iter()
     }
 
     pub(super) fn len(&self) -> usize {
@@ -128,8 +102,8 @@ impl Deferred {
         Some(asked)
     }
 
-    /// Returns true if the name is that of a limit which has not begun.
-    pub(super) fn has_unbegun_limit(&mut self, name: &str) -> bool {
+    /// Handles the release of a limit that has not begun, and so has no permit. Returns false for any other name.
+    pub(super) fn release_unbegun_limit(&mut self, name: &str) -> bool {
         self.abandoned_limits.remove(name)
             || self.queue.iter().any(|it| it.request.name == name && permits::is_limit(&it.request))
     }

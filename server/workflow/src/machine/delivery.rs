@@ -1,8 +1,9 @@
 //! Hands a function its next event: an outcome, a signal or the run's cancellation.
 
 use super::{
+    asked::Asked,
     catch_up::CatchUp,
-    deferred::{Asked, Deferred},
+    deferred::Deferred,
     history::History,
     host::HostLink,
     pacing::Pacing,

@@ -108,7 +108,7 @@ impl Errors {
     pub(super) fn on_ended(&mut self, number: u64, entry: &Entry) {
         // Format 1 has only the times.
         let earlier = &self.seen[..self.seen.partition_point(|it| it.at < entry.since)];
-        let by_time = earlier.last().filter(|_| !entry.ordered).map_or(0, |it| it.entry);
+        let by_time = earlier.last().filter(|_| !entry.precedes_error).map_or(0, |it| it.entry);
         let after_error = entry.after_error.max(by_time);
         if has_effect(entry) && !entry.repeatable && after_error > self.continued.0 {
             self.continued = (after_error, entry.name.clone());

@@ -8,10 +8,11 @@ use callboard_proto::host::v1::{
 use callboard_types::Tick;
 
 use super::{
+    asked::{Asked, Origin},
     catch_up, commands,
     compensation::{self, Compensation},
     custom_status::CustomStatus,
-    deferred::{Asked, Deferred},
+    deferred::Deferred,
     delivery::{Delivery, Progress, Scope},
     ending::End,
     foreign,
@@ -165,7 +166,7 @@ impl Execution {
                 self.tentative.abandon(name, state, &self.history, cx.now.tick);
                 self.host.respond(cx, index, None);
             }
-            Some(Request::Release(_)) if self.deferred.has_unbegun_limit(name) => {
+            Some(Request::Release(_)) if self.deferred.release_unbegun_limit(name) => {
                 self.host.respond(cx, index, None);
             }
             Some(
@@ -198,13 +199,8 @@ impl Execution {
                 self.delivery.catch_up.on_request(cx, state, &self.history, &asked.request);
                 let follows =
                     self.request_order.on_request(cx, state, &self.history, &asked.request);
-                let after_error = self.history.errors.received;
-                let precedes_idle_point = !self.history.patches.is_past_idle_point();
-                self.on_operation(
-                    cx,
-                    state,
-                    Asked { follows, after_error, precedes_idle_point, ..asked },
-                );
+                let origin = Origin::new(&self.history, follows);
+                self.on_operation(cx, state, Asked { origin, ..asked });
             }
         }
         if self.deferred.is_full() {
@@ -309,13 +305,8 @@ impl Execution {
                 Err(blocked) => return self.block(blocked),
             };
         self.delivery.catch_up.on_begun(cx, &self.history, &pending);
-        if asked.precedes_idle_point {
-            matching::warn_of_added(cx, state, &pending);
-        }
-        pending.follows.clone_from(&asked.follows);
-        pending.after_error = asked.after_error;
-        pending.ordered =
-            pending.kind.has_effect() && asked.after_error < self.history.errors.latest();
+        asked.warn_if_added(cx, state);
+        asked.origin.record(&self.history, &mut pending);
         // Before a forced retry, the function may have removed the step's partial work.
         pending.checkpoint = self.history.checkpoints.of(&pending).filter(|_| !state.forced);
         pending.in_replay = pending.kind == Kind::Limit
@@ -323,7 +314,7 @@ impl Execution {
         let is_old_patch =
             pending.kind == Kind::Patch && !self.history.is_past_earlier_executions();
         if self.history.is_replayed() && !is_old_patch {
-            pending.ordered |= matches!(pending.kind, Kind::Limit | Kind::Patch);
+            pending.ordered = matches!(pending.kind, Kind::Limit | Kind::Patch);
             self.status.store(cx, state);
             self.has_progressed = true;
         }
@@ -544,6 +535,9 @@ impl Execution {
         }
         if self.history.is_replayed() {
             self.on_settled(cx, state);
+            if self.is_dry_run {
+                self.deferred.iter().for_each(|asked| asked.warn_if_added(cx, state));
+            }
             if self.history.order.first_unreleased().is_none() && self.deferred.first().is_none() {
                 state.idle_at = state.entries;
             }

@@ -49,9 +49,7 @@ pub fn fork(
     let is_cut = |name: &str| name == before || name.starts_with(&scope);
     let is_pending = pending.iter().any(|it| is_cut(&it.name));
     let Some(cut) = find_cut(&journal, is_cut, is_pending) else {
-        return refuse(
-            "no operation has this name; `callboard workflows describe` shows the timeline".into(),
-        );
+        return refuse(unknown_name(&journal, &pending, before));
     };
     let mut rest = journal.split_off(cut);
     rest.extend(pending.iter().filter(|it| it.attempts > 0).map(|it| it.entry(Event::Sent)));
@@ -102,6 +100,16 @@ pub fn fork(
     cx.changes.entries = journal;
     cx.record(Entry { name: source.to_owned(), ..Entry::new(Event::Forked) });
     Ok((Run::load(state), repeats))
+}
+
+/// Describes a name that no operation has. The code shows names without their scopes, so people leave those out.
+fn unknown_name(journal: &[Entry], pending: &[Pending], name: &str) -> String {
+    let suffix = format!("/{name}");
+    let stored = journal.iter().filter(|it| it.kind.is_some()).map(|it| &it.name);
+    let mut names = stored.chain(pending.iter().map(|it| &it.name));
+    let scoped = names.find(|it| it.ends_with(&suffix) && !it.starts_with(UNDO_PREFIX));
+    let hint = scoped.map(|it| format!(", but one is named {it:?}")).unwrap_or_default();
+    format!("no operation has this name{hint}; `callboard workflows describe` shows the timeline")
 }
 
 /// Returns the number of entries to copy. An operation that a failure has stopped counts from where a retry repeats it.

@@ -9,6 +9,8 @@ use super::{
     checkpoints::Checkpoints,
     decisions::Decisions,
     errors::Errors,
+    idle_point::IdlePoint,
+    known::Known,
     order::{Order, Rank},
     patches::Patches,
     signals::Signals,
@@ -20,40 +22,6 @@ use crate::{
     pending::{Pending, Stop},
     value::{Metadata, Value},
 };
-
-/// An operation that has begun.
-#[derive(Debug)]
-pub(super) struct Known {
-    pub(super) kind: Kind,
-    pub(super) target: String,
-    /// The fingerprint of a step's arguments.
-    pub(super) arguments: String,
-    /// See [`Entry::follows`].
-    pub(super) follows: String,
-    /// True once this execution has requested the operation.
-    pub(super) is_requested: bool,
-    /// True if this execution has requested a signal without a timeout.
-    pub(super) needs_signal: bool,
-    pub(super) is_refused: bool,
-    pub(super) has_succeeded: bool,
-    /// True if the operation began without a compensation, and has not failed.
-    pub(super) lacks_undo: bool,
-    /// True if the operation has ended after an error that a retry has discarded.
-    pub(super) follows_retried_error: bool,
-    /// True if the code must request the operation before it may begin a new one.
-    is_required: bool,
-    /// The place of the operation's outcome.
-    ended: Option<Rank>,
-    /// The time of that outcome.
-    pub(super) ended_at: i64,
-    /// The operation's place in a race: its last entry, or the arrival of the signal that it has received. It is 0 for
-    /// the entries that an inner race adds when it is decided, and for an operation that precedes missed events.
-    pub(super) occurred: u64,
-    /// The entry with which it ended, until it is released.
-    outcome: Option<Box<Entry>>,
-    /// The index of the request that waits for the operation.
-    waiter: Option<u32>,
-}
 
 #[derive(Debug, Default)]
 pub(super) struct History {
@@ -68,6 +36,7 @@ pub(super) struct History {
     pub(super) errors: Errors,
     pub(super) decisions: Decisions,
     pub(super) patches: Patches,
+    pub(super) idle_point: IdlePoint,
     /// The JSON arguments of the calls and children that the code has not requested yet.
     pub(super) sent: BTreeMap<String, Value>,
     /// The run of which this one is a fork, and the number of copied entries.
@@ -205,32 +174,9 @@ impl History {
             return false;
         }
         self.checkpoints.remove(&entry.name);
-        let kind = entry.kind.unwrap_or_default();
-        let is_optional = matches!(kind, Kind::Limit | Kind::Patch)
-            || entry.name.starts_with(UNDO_PREFIX)
-            || entry.abandoned
-            || entry.refused
-            || entry.is_optional;
+        let known = Known::new(entry);
         self.unrequested.0 += 1;
-        self.unrequested.1 += usize::from(!is_optional);
-        let known = Known {
-            kind,
-            target: entry.target.clone(),
-            arguments: entry.arguments.clone(),
-            follows: entry.follows.clone(),
-            is_requested: false,
-            needs_signal: false,
-            is_refused: entry.refused,
-            has_succeeded: false,
-            lacks_undo: !entry.undo && entry.error.is_none(),
-            follows_retried_error: entry.is_optional,
-            is_required: !is_optional,
-            ended: None,
-            ended_at: 0,
-            occurred: 0,
-            outcome: None,
-            waiter: None,
-        };
+        self.unrequested.1 += usize::from(known.is_required);
         self.known.insert(entry.name.clone(), known);
         true
     }
@@ -250,7 +196,7 @@ impl History {
 
     /// Returns true if the code must request this stored operation, and has not done so.
     pub(super) fn is_missing(&self, name: &str) -> bool {
-        self.get(name).is_some_and(|known| known.is_required && !known.is_requested)
+        self.get(name).is_some_and(Known::is_missing)
     }
 
     /// Returns true if the function has received the operation's outcome.
@@ -327,7 +273,7 @@ impl History {
         let known = self.known.get_mut(&name)?;
         let outcome = known.outcome.take()?;
         let rank = known.ended?;
-        self.patches.on_released(known.kind, rank);
+        self.idle_point.on_released(known.kind, rank);
         self.errors.on_released(rank.entry());
         Some((self.take_waiter(&name)?, outcome))
     }
@@ -350,7 +296,7 @@ impl History {
 
     /// Returns true if no earlier execution has got as far as this one, so that a new patch chooses the new code.
     pub(super) fn is_past_earlier_executions(&self) -> bool {
-        self.is_replayed() && self.patches.is_past_idle_point()
+        self.is_replayed() && self.idle_point.is_passed()
     }
 
     /// Returns true if every name that the host has not used is a new operation, with no refusal and no checkpoint.
@@ -406,7 +352,7 @@ impl History {
 
     /// Returns the name and the label of the first required operation that the code has not requested.
     pub(super) fn first_unrequested(&self) -> Option<(String, String)> {
-        let missing = self.known.iter().filter(|(_, it)| it.is_required && !it.is_requested);
+        let missing = self.known.iter().filter(|(_, it)| it.is_missing());
         missing.min_by_key(|(_, it)| (it.ended.is_none(), it.ended)).map(describe)
     }
 

@@ -10,7 +10,6 @@ use super::{
 use crate::{
     context::Context,
     journal::{Kind, label},
-    pending::Pending,
     state::{Blocked, RunState},
     value::Value,
 };
@@ -58,19 +57,6 @@ pub(super) fn check(
         warn(cx, state, "ARGUMENTS_CHANGED", other_arguments(kind, name));
     }
     Ok(())
-}
-
-/// Warns of a new operation at a point where an earlier execution has waited without it. A deploy wakes no run.
-pub(super) fn warn_of_added(cx: &mut Context<'_>, state: &mut RunState, pending: &Pending) {
-    let may_be_added = matches!(pending.kind, Kind::Limit | Kind::Patch) || state.error.is_some();
-    if !may_be_added {
-        let text = format!(
-            "a deploy has added {} at a point that the run had passed, so it has begun only when the run continued. \
-             Guard it with `patched`, or wake such runs after the deploy with `callboard workflows retry`",
-            label(pending.kind, &pending.name, &pending.target)
-        );
-        warn(cx, state, "OPERATION_ADDED", text);
-    }
 }
 
 /// Keeps a wait from ending without its signal after a deploy has removed its timeout.

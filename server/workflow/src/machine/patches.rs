@@ -3,11 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::order::Rank;
-use crate::{
-    journal::{Entry, Kind},
-    state::RunState,
-    value::Value,
-};
+use crate::{journal::Entry, value::Value};
 
 #[derive(Debug, Default)]
 pub(super) struct Patches {
@@ -17,29 +13,9 @@ pub(super) struct Patches {
     new: BTreeMap<Rank, String>,
     /// Those that the replay has passed, and that the code has not requested since.
     passed: BTreeSet<String>,
-    /// The value of [`RunState::idle_at`] when the execution began, or 0 once the function has received a later outcome.
-    idle_at: u64,
 }
 
 impl Patches {
-    /// A patch that only a wait for another branch follows leaves no other trace of having been passed.
-    pub(super) fn expect_idle_point(&mut self, state: &RunState) {
-        // A thread that the SDK cannot see may not have reached its patch by then.
-        if !state.has_slow_threads && !state.has_native_concurrency() {
-            self.idle_at = state.idle_at;
-        }
-    }
-
-    pub(super) fn on_released(&mut self, kind: Kind, rank: Rank) {
-        if kind != Kind::Patch && rank.entry() >= self.idle_at {
-            self.idle_at = 0;
-        }
-    }
-
-    pub(super) fn is_past_idle_point(&self) -> bool {
-        self.idle_at == 0
-    }
-
     pub(super) fn on_ended(&mut self, entry: &Entry, rank: Rank) {
         let is_new = entry.value == Some(Value::json(&true));
         self.answers.insert(entry.name.clone(), is_new);

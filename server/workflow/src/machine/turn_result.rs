@@ -28,9 +28,7 @@ pub(super) fn end_of(
                 && execution.history.is_replayed()
                 && let Some(undo) = execution.history.undo.next() =>
         {
-            let mut missing = compensation::missing(&undo.of);
-            missing.exception = blocked.exception;
-            return End::Blocked(missing);
+            return End::Blocked(compensation::raised(&undo.of, blocked.exception));
         }
         Err(Ok(End::Lost(cause))) if cause.metadata.contains_key(DISCONNECTED_ENTRY) => {
             return End::Crashed(execution.busy_ms(cx.now.tick));

@@ -47,17 +47,17 @@ fn every_field_of_format_2_is_kept() {
     "waiting":[{"name":"a","kind":"step","state":"running","since":6,"number":1,"outlasted":true,"hasSignal":true,
     "superseded":true,"nonce":"n","inReplay":true,"isHostDraining":true,"repeatable":true,
     "execution":2,"timeoutAt":9,"timeoutMs":3,"disconnect":"crashed","checkpoint":{"json":7},"checkpointAt":8,
-    "invalidResult":"large","arguments":"#1f","ordered":true,"afterError":2,"follows":"z"}],
+    "invalidResult":"large","arguments":"#1f","ordered":true,"afterError":2,"precedesError":true,"follows":"z"}],
     "blocked":{"reason":"HOST_FAILED","message":"m","since":7,"builds":[3]},"unread":{"go":1},"permitTickets":{"slot":"t-1"},
     "stragglers":[{"name":"b","token":"t","execution":1,"attempt":1,"since":6,"undo":true,"undoAt":8,"lostAt":9,"until":10,
     "permit":null}],"returnedPermits":[{"permit":{"actor":{"system":"default","type":"Flow","key":"$limit/k"},"ticket":"t-2"},
     "token":"t","scope":"x/","held":{"start":5,"end":7}}],
     "failing":true,"isStuck":true,"warnings":[{"reason":"FOREIGN_WAIT","message":"m"}],"customStatus":{"done":1},
     "storedStatus":{"count":2,"binary":{"base64":"CAE="}},"crashes":2,"hasSlowThreads":true,"idleAt":4,"cancelledRestarts":1,
-    "repair":{"failingAt":3,
+    "ignoredFields":["1f"],"repair":{"failingAt":3,
     "failed":{"repeats":["a"],"moreRepeats":1},"stopped":{"repeats":[],"moreRepeats":0},"handler":"refund"}}"##;
     let entry = r##"{"event":"endedLate","at":6,"name":"a","arguments":"#1f","key":"k","refused":true,"before":2,
-    "ordered":true,"afterError":1,"lateMs":1,"shielded":true,"follows":"z","checkpoint":{"json":7},
+    "ordered":true,"afterError":1,"precedesError":true,"lateMs":1,"shielded":true,"follows":"z","checkpoint":{"json":7},
     "error":{"code":9,"reason":"NO","message":"m","class":"Declined"}}"##;
     let json = |text| serde_json::from_str::<serde_json::Value>(text).unwrap();
     assert_eq!(serde_json::json!(serde_json::from_str::<RunState>(state).unwrap()), json(state));

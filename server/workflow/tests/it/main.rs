@@ -4,6 +4,7 @@
 mod attempts;
 mod fixture;
 mod formats;
+mod ignored_fields;
 mod limiter;
 mod limits;
 mod replay;

@@ -17,6 +17,7 @@ use super::{
     CheckArgs,
     host::{Session, invalid_host_error},
     sample,
+    warnings::Warnings,
 };
 use crate::{
     actor_ref::name_of,
@@ -84,8 +85,13 @@ pub(super) async fn check(
             return Err(invalid_host_error("defines this workflow as an actor type"));
         }
         let at_a_time = session.at_a_time().min(REPLAYS_MAX);
-        let mut replays =
-            Replays { session, last_turn_id: 0, running: BTreeMap::new(), blocked: Vec::new() };
+        let mut replays = Replays {
+            session,
+            last_turn_id: 0,
+            running: BTreeMap::new(),
+            blocked: Vec::new(),
+            warnings: Warnings::default(),
+        };
         for runs in runs.chunks(at_a_time) {
             let reads = runs.iter().map(|run| {
                 let system = global.system.clone();
@@ -99,9 +105,10 @@ pub(super) async fn check(
             }
             replays.finish().await?;
         }
-        Ok(replays.blocked)
+        Ok((replays.blocked, replays.warnings))
     };
-    let mut blocked = args.with_program(global, connection, replay_all).await?;
+    let (mut blocked, warnings) = args.with_program(global, connection, replay_all).await?;
+    warnings.lines().for_each(|line| global.reporter().warn(&line));
     blocked.sort_by(|one, other| one.run.cmp(&other.run));
     if !blocked.is_empty() || global.output != Format::Table {
         global.printer().list(&blocked, false)?;
@@ -130,6 +137,8 @@ struct Replays<'a> {
     /// Each run's name and replay, by turn id.
     running: BTreeMap<u64, (String, ReplayCheck)>,
     blocked: Vec<BlockedRun>,
+    /// Those of the runs that can continue.
+    warnings: Warnings,
 }
 
 impl Replays<'_> {
@@ -179,7 +188,10 @@ impl Replays<'_> {
                 frames.extend(replay.advance(None, Tick::now()));
             }
             let Some(result) = replay.result() else { return true };
-            self.blocked.extend(result.err().map(|it| BlockedRun::new(name.clone(), *it)));
+            match result {
+                Ok(()) => self.warnings.add(name, replay.new_warnings()),
+                Err(blocked) => self.blocked.push(BlockedRun::new(name.clone(), *blocked)),
+            }
             frames.push(ToHost::Cancel(CancelTurn { turn_id }));
             false
         });

@@ -186,11 +186,11 @@ impl Activation {
         asked: Asked,
         fx: &mut Vec<Effect>,
     ) {
-        let is_running = self.running_as(session, asked.request.turn_id).is_some();
+        let is_running = self.running_as(session, asked.request().turn_id).is_some();
         self.step_workflow(env, fx, |actor, cx| {
-            let is_late = actor.last_turn == asked.request.turn_id
+            let is_late = actor.last_turn == asked.request().turn_id
                 && actor.host.as_ref().is_some_and(|host| host.id == session)
-                && !matches!(asked.request.request, Some(Request::Idle(_) | Request::Abandon(_)));
+                && !matches!(asked.request().request, Some(Request::Idle(_) | Request::Abandon(_)));
             match actor.run_mut() {
                 Some(run) if is_running => run.on_request(cx, asked),
                 Some(run) if is_late && !run.state().active => run.wake(cx),
