@@ -19,9 +19,58 @@ internal static class WorkflowBranchTests
         Equal("", await Race(reads: true));
     }
 
+    public static async Task ASignalThatALoserTookWarnsAtARestartUnlessItIsRead()
+    {
+        static async Task<string> WarningsOfRoundAsync(bool reads)
+        {
+            await using var node = await StartAsync(async (wf, input) =>
+            {
+                if (input == "again")
+                {
+                    return "";
+                }
+                var item = wf.SignalAsync<string>("item");
+                await Task.WhenAny(item, wf.NowAsync("due"));
+                await wf.SleepAsync("flush", Day);
+                _ = reads ? await item : "";
+                return await wf.RestartAsync(Ref, "again");
+            });
+            await node.SettleAsync();
+            await Run(node).SignalAsync("item", "tea");
+            await node.AdvanceAsync(Day);
+            await Run(node).ResultAsync();
+            return await WarningsAsync(node);
+        }
+        Contains("The wait item has received a signal after it had lost", await WarningsOfRoundAsync(reads: false));
+        Equal("", await WarningsOfRoundAsync(reads: true));
+    }
+
+    public static async Task AnOutcomeDoesNotOvertakeABranchThatComputes()
+    {
+        var gate = new TaskCompletionSource();
+        List<bool> hasPatchWon = [];
+        await using var node = await StartAsync(async (wf, _) =>
+        {
+            var slow = wf.StepAsync("slow", _ => gate.Task);
+            // This stands for a computation, which outlasts the proxy's own idle checks.
+            Thread.Sleep(400);
+            var patch = wf.PatchedAsync("new");
+            hasPatchWon.Add(await Task.WhenAny(slow, patch) == patch);
+            gate.TrySetResult();
+            await slow;
+            await wf.SleepAsync("pause", Day);
+            return "";
+        });
+        await node.SettleAsync();
+        await node.AdvanceAsync(Day);
+        await Run(node).ResultAsync();
+        Equal(true, hasPatchWon.Count > 1 && hasPatchWon.TrueForAll(it => it));
+    }
+
     public static async Task AListenerThatHasLostDoesNotWarn() => Equal("", await WarningsOfAsync(async wf =>
     {
-        async Task<string> ListenAsync() => await ItemAsync(wf, "first") + await ItemAsync(wf, "second");
+        List<string> items = [];
+        async Task ListenAsync() => items.AddRange(await ItemAsync(wf, "first"), await ItemAsync(wf, "second"));
         await Task.WhenAny(ListenAsync(), wf.NowAsync("due"));
         await wf.SleepAsync("pause", Day);
     }));

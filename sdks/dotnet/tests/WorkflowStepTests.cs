@@ -66,6 +66,18 @@ internal static class WorkflowStepTests
         Equal((thrown.Url, "order 7", "3"), (caught.Url, caught.PaymentRequest, caught.Response.Headers["Retry-After"]));
     }
 
+    public static async Task ALazyQueryIsCopiedWhenItsStepIsRequested()
+    {
+        await using var node = await StartAsync((wf, _) =>
+        {
+            List<int> items = [1, 2];
+            var sent = wf.StepWithAsync("send", items.Select(it => it * 10), async (it, _) => string.Join(' ', it));
+            items.Clear();
+            return sent;
+        });
+        Equal("10 20", await Run(node).ResultAsync());
+    }
+
     public static async Task AnExceptionLosesOnlyItsCredentialsAndWarns()
     {
         var thrown = new ApiException("key", new("declined", new() { ["X-Api-Key"] = "key" }))

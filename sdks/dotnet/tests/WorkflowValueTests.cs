@@ -1,4 +1,5 @@
 using System.Collections.Concurrent;
+using System.Collections.Immutable;
 using System.Text.Json.Serialization;
 using static Callboard.Tests.Assertions;
 using static Callboard.Tests.InlineWorkflow;
@@ -34,6 +35,26 @@ internal static class WorkflowValueTests
             new ActorHost().Add<Quoter>().Add(() => new InlineWorkflow(async (wf, _) => $"{await wf.ChildAsync("quote", child, "")}")));
         await Run(node).RunAsync("");
         Contains("The stored result of the operation quote has the field amount", await WarningsAsync(node));
+    }
+
+    public static async Task AnIgnoredFieldOfAnInputOrASignalWarnsOnlyAfterADeploy()
+    {
+        static async Task<string> WarningsOfAsync<TOld, TNew>() where TOld : class, new() where TNew : class, new()
+        {
+            var isDeployed = false;
+            await using var node = await TestNode.StartAsync(new ActorHost().Add(() => new Reader(wf => isDeployed
+                ? wf.SignalAsync<TNew>("quote")
+                : wf.SignalAsync<TOld>("quote"))), alwaysReplay: true);
+            var run = node.Client.Workflow(new WorkflowRef<Quote, string>(nameof(Reader)), "run");
+            await run.SignalWithStartAsync("quote", new Quote(4200, true), new(4200, true));
+            await node.SettleAsync();
+            isDeployed = true;
+            await node.AdvanceAsync(Day);
+            await run.ResultAsync();
+            return string.Concat((await run.StatusAsync()).Warnings);
+        }
+        Equal("", await WarningsOfAsync<Cents, Cents>());
+        Contains("FIELD_NOT_RESTORED, Message = The signal quote has the field amount", await WarningsOfAsync<Amounts, Cents>());
     }
 
     public static async Task ACaughtErrorOfAStoredResultBlocksTheRun()
@@ -82,6 +103,8 @@ internal static class WorkflowValueTests
         }
         Equal("", await WarningsOfAsync(new Dictionary<string, SortedSet<int>> { ["a"] = [1] }));
         Contains("a HashSet that has a comparer", await WarningsOfAsync(new HashSet<string>(StringComparer.OrdinalIgnoreCase)));
+        Contains("another order in each process", await WarningsOfAsync(ImmutableHashSet.Create("ann", "bob")));
+        Equal("", await WarningsOfAsync(ImmutableHashSet.Create(1, 2)));
         Contains("a Boolean that is declared as object", await WarningsOfAsync(new Dictionary<string, object> { ["ok"] = true }));
     }
 
@@ -110,6 +133,27 @@ internal static class WorkflowValueTests
             await wf.SignalAsync<Unwritable>("odd");
             return $"{(await wf.SignalAsync<Ticket>("next")).Id}";
         }
+    }
+
+    /// <summary>Its input always has an ignored field.</summary>
+    internal sealed class Reader(Func<WorkflowContext, Task> receive) : Workflow<Renamed, string>
+    {
+        public override async Task<string> RunAsync(WorkflowContext wf, Renamed input)
+        {
+            await receive(wf);
+            await wf.SleepAsync("deploy", Day);
+            return "";
+        }
+    }
+
+    internal sealed class Amounts
+    {
+        public int Amount { get; init; }
+    }
+
+    internal sealed class Cents
+    {
+        public int Total { get; init; }
     }
 
     internal sealed class Quoter : Workflow<string, Quote>

@@ -24,7 +24,21 @@ defmodule Callboard.BranchTest do
     end
 
     defp branches(wf, "listener"),
-      do: lose_await(wf, fn -> Enum.map([:first, :second], &item(wf, &1)) end)
+      do: lose_await(wf, fn -> Enum.map([:first, :second, :third], &item(wf, &1)) end)
+
+    defp branches(wf, "last round") do
+      lose_await(wf, fn -> item(wf, :early) end)
+      pause(wf, :pause)
+      restart!(wf, "restarted")
+    end
+
+    # The computation outlasts the proxy's own idle checks.
+    defp branches(wf, "busy") do
+      slow = Branch.async(wf, fn -> step!(wf, :slow, &await_patch/0) end)
+      busy = Branch.async(wf, fn -> compute(400) && patched?(wf, :new) end)
+      send(Callboard.BranchTest, {:patch_won, Branch.await_first([slow, busy]) == busy})
+      Branch.await_all!([slow, busy])
+    end
 
     defp branches(wf, "outer"), do: lose_race(wf, fn _branch -> item(wf, :outer) end)
     defp branches(wf, "own"), do: lose_race(wf, &item(&1, :own))
@@ -72,6 +86,14 @@ defmodule Callboard.BranchTest do
     end
 
     defp decline(wf, name), do: step!(wf, name, fn -> {:error, declined()} end)
+
+    defp await_patch do
+      send(Callboard.BranchTest, {:slow, self()})
+      receive do: (:patched -> :ok)
+    end
+
+    defp compute(ms), do: spin(System.monotonic_time(:millisecond) + ms)
+    defp spin(until), do: System.monotonic_time(:millisecond) >= until or spin(until)
     defp declined, do: Error.new("DECLINED", "private")
 
     defp lose_await(wf, fun) do
@@ -95,6 +117,22 @@ defmodule Callboard.BranchTest do
     assert message =~ ~s("early/item" received)
     assert warnings(kit, "loser read") == []
     assert warnings(kit, "listener") == []
+
+    assert [{"OVERLAPPING_WAITS", ~s("early/item" has received) <> _}] =
+             warnings(kit, "last round")
+  end
+
+  test "an outcome does not overtake a branch that computes", %{kit: kit} do
+    Process.register(self(), __MODULE__)
+    Test.connect(kit)
+    {:ok, _started} = Run.start({Flow, "busy"}, "busy")
+    assert_receive {:slow, step}, 60_000
+    assert_receive {:patch_won, true}, 60_000
+    send(step, :patched)
+    Test.advance(kit, Duration.new!(day: 1))
+    {:ok, _result} = Run.result({Flow, "busy"})
+    assert_received {:patch_won, true}
+    refute_received {:patch_won, false}
   end
 
   test "the loser of a race causes a warning only if it uses the outer handle", %{kit: kit} do

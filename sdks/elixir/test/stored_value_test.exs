@@ -51,6 +51,11 @@ defmodule Callboard.StoredValueTest do
     end
 
     defp operation(wf, "child result"), do: child!(wf, :fare, Flow, "fare", as: Fare)
+    defp operation(wf, "signal"), do: signal!(wf, :fare, as: Fare)
+
+    defp operation(wf, "reason"),
+      do: step!(wf, :pay, fn -> {:error, {:costs, [struct(Fare)]}} end, retry: [attempts_max: 1])
+
     defp operation(wf, "step"), do: run(wf, "refuse")
     defp operation(wf, "child"), do: child!(wf, :order, Flow, "refuse")
     defp operation(wf, "foreign child"), do: child!(wf, :order, "Flow", "refuse")
@@ -58,8 +63,16 @@ defmodule Callboard.StoredValueTest do
     defp refuse, do: {:error, Error.new("REFUSED", "no", cause: struct(Refused))}
   end
 
+  defmodule Typed do
+    use Callboard.Workflow, name: "Typed", input: {:optional, Callboard.StoredValueTest.Fare}
+
+    @impl true
+    def run(wf, _fare), do: Flow.run(wf, "signal")
+  end
+
   setup_all do
-    [kit: start_supervised!({Test, actors: [Flow], always_replay: true})]
+    define(@fare, off: 0)
+    [kit: start_supervised!({Test, actors: [Flow, Typed], always_replay: true})]
   end
 
   setup %{kit: kit} do
@@ -78,6 +91,38 @@ defmodule Callboard.StoredValueTest do
              deploy(kit, "child result", @fare, [off: 30], discount: 0)
 
     assert message =~ ~s(the operation "fare" has the field "off")
+  end
+
+  test "an ignored field of an input or a signal causes a warning only after a deploy", %{
+    kit: kit
+  } do
+    loose = %{"trace" => 1}
+
+    for {input, signal, expected} <- [
+          {%{"off" => 30}, loose, [~s(the input has the field "off")]},
+          {loose, %{"off" => 30}, [~s(the signal "fare" has the field "off")]},
+          {loose, loose, []}
+        ] do
+      run = {Typed, "run-#{System.unique_integer([:positive])}"}
+      define(@fare, off: 0)
+      {:ok, _started} = Run.signal_with_start(run, :fare, signal, input)
+      Test.advance(kit, 0)
+      define(@fare, discount: 0)
+      :ok = Run.signal(run, :deployed)
+      {:ok, _result} = Run.result(run)
+      found = for {"FIELD_NOT_RESTORED", text} <- warnings(run), do: hd(String.split(text, ","))
+      assert found == expected
+    end
+  end
+
+  test "a changed struct inside an error's reason causes a warning", %{kit: kit} do
+    assert [{"ERROR_NOT_RESTORED", renamed}] =
+             deploy(kit, "reason", @fare, [off: 30], discount: 0)
+
+    assert renamed =~ "[:off], which #{inspect(@fare)} no longer has"
+    assert [{"ERROR_NOT_RESTORED", missing}] = deploy(kit, "reason", @fare, [off: 30], nil)
+    assert missing =~ "lacks the struct #{inspect(@fare)}"
+    assert deploy(kit, "reason", @fare, [off: 30], off: 0, note: "") == []
   end
 
   test "a rescued error of a stored result blocks the run", %{kit: kit} do

@@ -17,6 +17,8 @@ internal sealed class RoundTrip(bool isState)
 
     private const string LostComparer = "has a comparer, which JSON cannot store. Normalize the keys instead";
 
+    /// <summary>The collections that are ordered by hash codes. Those of strings differ between processes.</summary>
+    private static readonly string[] HashOrdered = ["ImmutableHashSet`1", "ImmutableDictionary`2", "ConcurrentDictionary`2"];
     private static readonly string[] CollectionMembers = ["Count", "Length", "Capacity", "Comparer", "Keys", "Values", "IsReadOnly"];
     private static readonly ConcurrentDictionary<Type, (string Step, FieldInfo Field, bool IsData)[]> Fields = new();
 
@@ -90,6 +92,11 @@ internal sealed class RoundTrip(bool isState)
             Require(!isState, LostComparer);
             LostBehavior = $"a {value.GetType().Name.Split('`')[0]} that {LostComparer}";
         }
+        else if (HasUnstableOrder(copy))
+        {
+            LostBehavior = $"a collection of the type {copy.GetType().Name.Split('`')[0]}, which has another order in each process. "
+                + "Use a List, a HashSet, a Dictionary or a sorted collection";
+        }
         CompareFields(value, copy, onlyData: !isState);
     }
 
@@ -144,6 +151,9 @@ internal sealed class RoundTrip(bool isState)
     }
 
     private static string Encode(object value) => JsonSerializer.Serialize(value, JsonCodec.Options);
+
+    private static bool HasUnstableOrder(object collection) => HashOrdered.Contains(collection.GetType().Name) && collection is ICollection { Count: > 1 }
+        && collection.GetType().GenericTypeArguments[0] is { IsPrimitive: false, IsEnum: false } key && key != typeof(Guid);
 
     /// <summary>Returns null for a collection that compares by default equality.</summary>
     private static object? ComparerOf(object collection)

@@ -36,13 +36,13 @@ internal static class ErrorClasses
     }
 
     /// <summary>Returns a subclass of ActorException itself. Any other exception becomes the inner exception of the plain error.</summary>
-    public static CallboardException Restore(Failure failure, string? text, Action<string> onLostFields)
+    public static CallboardException Restore(Failure failure, string? text, ErrorLosses losses)
     {
         var description = string.IsNullOrEmpty(text) ? null : Try(() => JsonSerializer.Deserialize<Description>(text, Protocol.Options));
-        var own = description is null ? null : Try(() => Create(description, failure, onLostFields));
+        var own = description is null ? null : Try(() => Create(description, failure, losses));
         if (own is not null && description is { Lost: { Length: > 0 } lost })
         {
-            onLostFields(lost);
+            losses.OnFields(lost);
         }
         var error = failure.ToException(own);
         if (own is not null && own != error)
@@ -65,7 +65,7 @@ internal static class ErrorClasses
         {
             if (field.GetValue(error) is { } value && !StoreField(description, field, value) && IsApplicationClass(field.DeclaringType!))
             {
-                lost.Add($"{error.GetType().Name}.{NameOf(field)}");
+                lost.Add($"{error.GetType().Name}.{NameOf(field.Name)}");
             }
         }
         foreach (var key in error.Data.Keys.OfType<string>())
@@ -90,7 +90,7 @@ internal static class ErrorClasses
 
     /// <summary>Returns whether the value is stored unchanged. A field of the type <c>object</c> is read as a JsonElement.</summary>
     private static bool StoreField(Description description, FieldInfo field, object value) =>
-        Encode(NameOf(field), value, field.FieldType) is { } json && description.AddIfItFits(description.Fields, field.Name, json)
+        Encode(NameOf(field.Name), value, field.FieldType) is { } json && description.AddIfItFits(description.Fields, field.Name, json)
         && IsExact(json, value, field.FieldType) && (field.FieldType != typeof(object) || value is JsonElement);
 
     private static bool StoreData(Description description, string key, object value) =>
@@ -101,13 +101,22 @@ internal static class ErrorClasses
     private static bool IsExact(JsonElement json, object value, Type type) =>
         Try(() => JsonElement.DeepEquals(json, JsonCodec.Write(value, type, "field", isState: true)));
 
-    private static Exception? Create(Description description, Failure? failure, Action<string> onLostFields)
+    private static Exception? Create(Description description, Failure? failure, ErrorLosses losses)
     {
-        if (FindClass(description) is not { } type || type == typeof(CallboardException))
+        var type = Try(() => FindClass(description));
+        if (type is null && description.DotnetClass is { } missing)
+        {
+            losses.OnMissingClass(missing, description.Assembly);
+        }
+        if (type is null || type == typeof(CallboardException))
         {
             return null;
         }
-        var causes = description.Causes.Select(cause => CreateCause(cause, onLostFields)).OfType<Exception>().ToArray();
+        if (RenamedField(description, type) is { } renamed)
+        {
+            losses.OnRenamedField($"{type.Name}.{renamed}");
+        }
+        var causes = description.Causes.Select(cause => CreateCause(cause, losses)).OfType<Exception>().ToArray();
         // Only the constructor of a base class runs, because the arguments of the others are unknown.
         var error = (Exception)RuntimeHelpers.GetUninitializedObject(type);
         _ = error switch
@@ -126,7 +135,7 @@ internal static class ErrorClasses
             catch (JsonException)
             {
                 // A deploy has changed the field's type.
-                onLostFields($"{type.Name}.{NameOf(field)}");
+                losses.OnFields($"{type.Name}.{NameOf(field.Name)}");
             }
         }
         foreach (var (key, entry) in description.Data)
@@ -134,6 +143,14 @@ internal static class ErrorClasses
             error.Data[key] = JsonCodec.Read(entry.Value, typeof(object).Assembly.GetType(entry.Class) ?? typeof(object), key);
         }
         return error;
+    }
+
+    /// <summary>A field that was only added or only removed is a compatible change.</summary>
+    private static string? RenamedField(Description description, Type type)
+    {
+        var current = Fields(type).ToList();
+        var lacksField = current.Exists(it => IsApplicationClass(it.DeclaringType!) && !description.Fields.ContainsKey(it.Name));
+        return lacksField ? description.Fields.Keys.Except(current.Select(it => it.Name)).Select(NameOf).FirstOrDefault() : null;
     }
 
     /// <summary>Assemblies load on first use, so a process that has not run the step may have to load the exception's assembly.</summary>
@@ -146,9 +163,9 @@ internal static class ErrorClasses
                 ?? In(Assembly.Load(new AssemblyName { Name = description.Assembly }));
     }
 
-    private static Exception? CreateCause(Description description, Action<string> onLostFields)
+    private static Exception? CreateCause(Description description, ErrorLosses losses)
     {
-        var own = Try(() => Create(description, description.Failure, onLostFields));
+        var own = Try(() => Create(description, description.Failure, losses));
         return description.Failure?.ToException(own) ?? own;
     }
 
@@ -176,7 +193,7 @@ internal static class ErrorClasses
     private static IEnumerable<FieldInfo> Fields(Type type) => BaseClasses.Contains(type) ? [] : type.GetFields(OwnMembers).Concat(Fields(type.BaseType!));
 
     /// <summary>Returns the name of the property or the parameter for a field that the compiler has generated.</summary>
-    private static string NameOf(FieldInfo field) => field.Name.TrimStart('<').Split('>')[0];
+    private static string NameOf(string field) => field.TrimStart('<').Split('>')[0];
 
     private static bool IsApplicationClass(Type type) => type.Namespace?.Split('.')[0] is not ("System" or "Microsoft");
 

@@ -43,6 +43,7 @@ internal sealed class Execution(Turn turn, Callbacks callbacks, Action<string, E
         try
         {
             ReplayGuard.ListenForTimers();
+            Requests.AnswerIdleChecks();
             using var watchdog = Requests.Scheduler.WatchForBlocking();
             return await Requests.Scheduler.Start(() => FinishAsync(function)).Unwrap().WaitAsync(callbacks.Token).ConfigureAwait(false);
         }
@@ -67,7 +68,7 @@ internal sealed class Execution(Turn turn, Callbacks callbacks, Action<string, E
             {
                 throw response.IsInvalid
                     ? new InvalidOperationException(failure.Message)
-                    : ErrorClasses.Restore(failure, response.ErrorClass, fields => Requests.Guard.OnLostFields(operation.Name, fields));
+                    : ErrorClasses.Restore(failure, response.ErrorClass, new(Requests.Guard, operation));
             }
             if (response.Undo is not { } order)
             {
@@ -103,6 +104,7 @@ internal sealed class Execution(Turn turn, Callbacks callbacks, Action<string, E
         {
             result.Reply = Checked(await function(new(this)));
             Requests.Branches.Unread.OnReturn();
+            Requests.Signals.OnReturn();
         }
         catch (Exception thrown) when (ErrorClasses.OperationError(thrown) is { } error)
         {

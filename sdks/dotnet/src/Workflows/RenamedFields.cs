@@ -2,7 +2,7 @@ using System.Text.Json.Serialization.Metadata;
 
 namespace Callboard;
 
-/// <summary>Finds a field of an operation's stored result that a deploy has probably renamed.</summary>
+/// <summary>Finds a field of a stored value that a deploy has probably renamed.</summary>
 internal static class RenamedFields
 {
     /// <summary>Limits the cost for a long list or map.</summary>

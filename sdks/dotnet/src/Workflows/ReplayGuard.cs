@@ -14,6 +14,7 @@ internal sealed class ReplayGuard(RequestChannel requests, Action<string, Except
     private const string UnreadException = "UNREAD_EXCEPTION";
     private const string ArgumentsChanged = "ARGUMENTS_CHANGED";
     private const string ErrorNotRestored = "ERROR_NOT_RESTORED";
+    private const string FieldIgnored = "FIELD_IGNORED";
     private const string FieldNotStored = "FIELD_NOT_STORED";
     private const string FieldNotRestored = "FIELD_NOT_RESTORED";
     private const string ValueNotRestored = "VALUE_NOT_RESTORED";
@@ -85,6 +86,10 @@ internal sealed class ReplayGuard(RequestChannel requests, Action<string, Except
         $"The error of the operation {operation} has lost data in {fields}. The journal omits credentials, large values, and values that JSON "
         + "cannot restore exactly. Inspect the exception inside the step, or give such fields plain data types.");
 
+    public void OnChangedError(string operation, string change) => Warn(ErrorNotRestored, () =>
+        $"The error of the operation {operation} has {change}, which this program lacks, so a handler may take another path. "
+        + "If you have renamed or moved it, keep the old name until this run has finished.");
+
     public void OnIncompleteResult(string step, string loss) => Warn(FieldNotStored, () => $"The result of the step {step} contains {loss}.");
 
     /// <summary>Blocks the run. Callers see notices, so only the log has the exception, which may quote the result.</summary>
@@ -101,6 +106,10 @@ internal sealed class ReplayGuard(RequestChannel requests, Action<string, Except
     public void OnRenamedField(string operation, string field) => Warn(FieldNotRestored, () =>
         $"The stored result of the operation {operation} has the field {field}, which its type no longer reads, and lacks another field. "
         + "If you have renamed the field, read the old name too.");
+
+    /// <summary>The node compares these notices with those of the first execution, so it needs one for each field.</summary>
+    public void OnIgnoredField(string subject, string field) => Warn(FieldIgnored, key: $"{subject}/{field}", message: () =>
+        $"The {subject} has the field {field}, which its type no longer reads, and lacks another field. If you have renamed the field, read the old name too.");
 
     public void OnUnstableDefault(string subject, string field) => Warn(UnstableDefault, () =>
         $"The {subject} lacks the field {field}, whose default has another value in each replay. Let the caller send the field, or generate the value in a step.");
@@ -141,9 +150,9 @@ internal sealed class ReplayGuard(RequestChannel requests, Action<string, Except
         Warn(ForeignWait, () => $"{timer.Description} {Remedy}");
     }
 
-    private void Warn(string reason, Func<string> message)
+    private void Warn(string reason, Func<string> message, string? key = null)
     {
-        if (_warned.TryAdd(reason, true))
+        if (_warned.TryAdd(key ?? reason, true))
         {
             requests.Post("", "notice", new { Reason = reason, Message = message() });
         }

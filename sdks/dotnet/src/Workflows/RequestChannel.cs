@@ -34,7 +34,6 @@ internal sealed class RequestChannel
     private int _requests;
     private int _pending;
     private int _refusals;
-    private bool _answersIdleChecks;
 
     /// <summary>Whether the host has reported that the function is idle, and has received no outcome since.</summary>
     private bool _mayMiss;
@@ -62,6 +61,15 @@ internal sealed class RequestChannel
 
     public bool HasPending => _pending > 0;
 
+    /// <summary>Must precede all other requests. The proxy would take a branch that computes for one that waits.</summary>
+    public void AnswerIdleChecks()
+    {
+        if (IsExtended)
+        {
+            AwaitIdleCheck(new { });
+        }
+    }
+
     /// <summary>Returns the outcome of an operation. The task never completes if the execution ends first.</summary>
     public Task<WorkflowResponse> ExchangeAsync(Operation operation)
     {
@@ -73,6 +81,10 @@ internal sealed class RequestChannel
         if (operation.Cancellations.Any(token => token.IsCancellationRequested))
         {
             return Interlocked.Increment(ref _refusals) > RefusalsMax ? outcome.Task : Task.FromResult(operation.Stopped());
+        }
+        if (operation.Kind == "restart")
+        {
+            Signals.OnReturn();
         }
         Branches.OnOperation(operation, outcome.Task);
         Interlocked.Increment(ref _pending);
@@ -103,10 +115,6 @@ internal sealed class RequestChannel
     /// <summary>Sends a request. The handler runs when the response arrives, and returns what to do at its place in the sequence.</summary>
     public void Send(Operation operation, Func<WorkflowResponse, Func<Task>?> handle)
     {
-        if (IsExtended && operation.Kind is not ("step" or "report" or "watch" or "finish") && !Interlocked.Exchange(ref _answersIdleChecks, true))
-        {
-            AwaitIdleCheck(new { });
-        }
         var index = Interlocked.Increment(ref _requests) - 1;
         // The HTTP client sets timers, which must not count as the function's.
         _ = Task.Run(() => PollAsync(index, operation, handle));

@@ -61,6 +61,18 @@ internal sealed class SignalWaits(RequestChannel requests, ReplayGuard guard)
         }
     }
 
+    /// <summary>Called when the function returns normally or restarts. A losing method without a result has handled its signal itself.</summary>
+    public void OnReturn()
+    {
+        lock (_waits)
+        {
+            foreach (var (name, _) in _takenBy.Values.Where(it => TaskInspector.HasResult(it.Loser) && !TaskInspector.WasRead(it.Loser)))
+            {
+                guard.OnOverlap($"The wait {name} has received a signal after it had lost a Task.WhenAny, and the function has not read it.");
+            }
+        }
+    }
+
     /// <summary>Returns the wait's own task, or that of an enclosing async method, if it has lost and nothing else reads the wait.</summary>
     private static Task? LoserOf(Wait wait)
     {

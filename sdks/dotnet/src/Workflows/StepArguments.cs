@@ -90,6 +90,8 @@ internal static class StepArguments
             byte[] bytes => [Convert.ToBase64String(bytes)],
             IEnumerable items when value is ICollection || type.GetInterfaces().Any(it => it.Name == typeof(IReadOnlyCollection<>).Name) =>
                 items.Cast<object?>(),
+            // A lazy query would read the function's collection only when the attempt runs.
+            IEnumerable query when type.Namespace == "System.Linq" => query.Cast<object?>(),
             _ when value is ITuple || type.Name == typeof(KeyValuePair<,>).Name || type.Namespace?.Split('.')[0] is not ("System" or "Microsoft") =>
                 Fields(type).Select(field => field.GetValue(value)),
             _ => null,

@@ -56,6 +56,10 @@ internal static class TaskInspector
 
     public static bool WasRead(Task task) => SetUnreadFlag is not null && UnreadFlag?.GetValue(task) is false;
 
+    /// <summary>The task of an async method without a result has an internal result type.</summary>
+    public static bool HasResult(Task task) =>
+        task.IsCompletedSuccessfully && task.GetType().GetProperty("Result")?.PropertyType is { Name: not "VoidTaskResult" };
+
     public static bool HasUnreadException(Task task) => task.IsFaulted && Field(ExceptionHolder(task), "m_isHandled") is false;
 
     /// <summary>Returns the task's exceptions. Unlike Task.Exception, it does not mark them as read.</summary>

@@ -12,7 +12,7 @@ public abstract class Workflow<TInput, TResult> : Actor, IWorkflow
     Func<WorkflowContext, Task<JsonElement>> IWorkflow.Bind(JsonElement json)
     {
         var input = JsonCodec.Read<TInput>(json, "input");
-        return async wf => JsonCodec.Write(await RunAsync(wf, wf.CheckDefaults("input", json, input)), typeof(TResult), "result");
+        return async wf => JsonCodec.Write(await RunAsync(wf, wf.CheckFields("input", json, input)), typeof(TResult), "result");
     }
 }
 

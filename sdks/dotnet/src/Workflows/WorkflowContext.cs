@@ -146,9 +146,13 @@ public sealed class WorkflowContext
         throw new InvalidOperationException("The node did not restart the run.");
     }
 
-    /// <summary>Warns if the class of an input or a signal has generated a value for a field that the caller omitted.</summary>
-    internal T CheckDefaults<T>(string subject, JsonElement sent, T value)
+    /// <summary>Reports a field of an input or a signal that may have been renamed, or for which its class has generated a value.</summary>
+    internal T CheckFields<T>(string subject, JsonElement sent, T value)
     {
+        if (RenamedFields.Find(sent, typeof(T)) is { } ignored)
+        {
+            _execution.Requests.Guard.OnIgnoredField(subject, ignored);
+        }
         if (UnstableDefaults.Find(sent, value) is { } field)
         {
             _execution.Requests.Guard.OnUnstableDefault(subject, field);
@@ -157,7 +161,7 @@ public sealed class WorkflowContext
     }
 
     private ReceivedSignal<T> ToSignal<T>(string name, WorkflowResponse response) =>
-        new(CheckDefaults($"signal {name}", response.Value, Restore<T>("signal", name, response.Value)), response.Sender is "" ? null : response.Sender);
+        new(CheckFields($"signal {name}", response.Value, Restore<T>("signal", name, response.Value)), response.Sender is "" ? null : response.Sender);
 
     /// <summary>Decodes the value of a step, a call, a child or a signal, and reports a type that no longer fits it.</summary>
     private T Restore<T>(string kind, string name, JsonElement stored)
@@ -180,7 +184,6 @@ public sealed class WorkflowContext
             guard.OnUnreadableValue(kind switch { "call" => $"reply of the call {name}", "child" => $"result of the child {name}", _ => $"signal {name}" });
             throw;
         }
-        // The senders of signals often add fields.
         if (kind != "signal" && RenamedFields.Find(stored, typeof(T)) is { } field)
         {
             guard.OnRenamedField(name, field);

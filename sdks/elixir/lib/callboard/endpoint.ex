@@ -34,6 +34,10 @@ defmodule Callboard.Endpoint do
   @doc "Starts the endpoint. Raises `ArgumentError` for an invalid option or actor."
   @spec start_link(keyword()) :: GenServer.on_start()
   def start_link(opts) do
+    # A plain script does not start the applications of its libraries.
+    if Process.whereis(Callboard.HTTP.Pool) == nil,
+      do: {:ok, _started} = Application.ensure_all_started(:callboard)
+
     Env.validate!(opts, [:actors, :secret, :version, :address, :name | Keyword.keys(@limits)])
     address = Env.setting(opts, :address, "CALLBOARD_ENDPOINT_ADDRESS") || "127.0.0.1:8080"
     secret = Env.setting(opts, :secret, "CALLBOARD_ENDPOINT_SECRET") || :none

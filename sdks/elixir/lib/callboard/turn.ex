@@ -16,7 +16,7 @@ defmodule Callboard.Turn do
     Workflow
   }
 
-  alias Callboard.Workflow.{Execution, Outcome}
+  alias Callboard.Workflow.{Execution, Outcome, StepResult}
 
   @text_limit 8_000
 
@@ -91,9 +91,13 @@ defmodule Callboard.Turn do
 
     dump = &Outcome.dump!(Outcome.unwrap_result!(&1), "result", types.reply, limit)
 
+    run = fn input ->
+      StepResult.check_sent(wf, "the input", turn["argument"], types.argument)
+      dump.(type.module.run(wf, input))
+    end
+
     with {:ok, input} <- read_argument(types, turn),
-         :suspended <-
-           Execution.run(wf, fn -> dump.(type.module.run(wf, input)) end) do
+         :suspended <- Execution.run(wf, fn -> run.(input) end) do
       send(owner, {tag, :suspend})
       Process.sleep(:infinity)
     end

@@ -48,6 +48,18 @@ defmodule Callboard.Workflow.BranchMonitor do
     end
   end
 
+  @doc "Checks a function that returns or restarts. A loser that is still `running?` is a listener."
+  @spec unread_signals(t(), (pid() -> boolean())) :: [warning()]
+  def unread_signals(monitor, running?) do
+    for {_signal, {wait, loser}} <- monitor.taken,
+        loser in monitor.losers,
+        not running?.(loser) do
+      {"OVERLAPPING_WAITS",
+       "#{inspect(wait)} has received a signal after it had lost a Branch.await_first, and the " <>
+         "function has not read that branch's result; use race!, or Branch.cancel"}
+    end
+  end
+
   @doc "Checks whether an operation escapes the end of a race."
   @spec outer_handle(t(), [pid()], map() | nil) :: [warning()]
   def outer_handle(monitor, lineage, %{name: name, shielded: false}) when name != "" do

@@ -23,11 +23,13 @@ defmodule Callboard.Workflow.Cause do
   def load(text, foreign?) do
     {lost, stored} = Map.pop(decode(text), :__lost__)
 
+    loss = changed(stored, foreign?) || omitted(lost)
+
     cond do
-      not is_exception(stored) -> {Map.get(stored, :reason), omitted(lost)}
-      defined?(stored.__struct__) -> restore(stored, lost)
+      not is_exception(stored) -> {Map.get(stored, :reason), loss}
+      defined?(stored.__struct__) -> {struct(stored.__struct__, Map.from_struct(stored)), loss}
       foreign? -> {nil, nil}
-      true -> {nil, missing(stored.__struct__)}
+      true -> {nil, loss}
     end
   end
 
@@ -46,10 +48,24 @@ defmodule Callboard.Workflow.Cause do
   defp defined?(module),
     do: Code.ensure_loaded?(module) and function_exported?(module, :__struct__, 0)
 
-  defp restore(%module{} = stored, lost) do
-    cause = struct(module, Map.from_struct(stored))
-    {cause, renamed(stored, cause) || omitted(lost)}
+  # Finds a struct, at any depth, that a deploy has renamed or changed.
+  defp changed(%module{} = stored, foreign?) do
+    cond do
+      defined?(module) ->
+        renamed(stored, module.__struct__()) || changed(Map.from_struct(stored), foreign?)
+
+      foreign? ->
+        nil
+
+      true ->
+        missing(stored)
+    end
   end
+
+  defp changed([head | tail], foreign?), do: changed(head, foreign?) || changed(tail, foreign?)
+  defp changed(term, foreign?) when is_map(term), do: changed(Map.to_list(term), foreign?)
+  defp changed(term, foreign?) when is_tuple(term), do: changed(Tuple.to_list(term), foreign?)
+  defp changed(_term, _foreign?), do: nil
 
   # A field that was only added or only removed is a compatible change.
   defp renamed(%module{} = stored, cause) do
@@ -61,9 +77,11 @@ defmodule Callboard.Workflow.Cause do
     end
   end
 
-  defp missing(module) do
-    "has lost its cause, because this program lacks the exception #{inspect(module)}; if you " <>
-      "have renamed it, keep the old module too until this run has finished"
+  defp missing(%module{} = stored) do
+    kind = if is_exception(stored), do: "exception", else: "struct"
+
+    "has a cause that no handler can match, because this program lacks the #{kind} " <>
+      "#{inspect(module)}; if you have renamed it, keep the old module too until this run has finished"
   end
 
   defp omitted(nil), do: nil

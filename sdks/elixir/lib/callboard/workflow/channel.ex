@@ -9,7 +9,7 @@ defmodule Callboard.Workflow.Channel do
   @poll_timeout 60_000
   @step_requests [:step, :report, :watch, :finish]
 
-  defstruct [:url, :current?, index: 0, sequence: 0, early: %{}, idle?: false, warnings: []]
+  defstruct [:url, :current?, index: 0, sequence: 0, early: %{}, warnings: []]
 
   @typedoc "`:current?` is false for a proxy of version 0.2, which rejects the newer fields."
   @type t :: %__MODULE__{}
@@ -17,19 +17,16 @@ defmodule Callboard.Workflow.Channel do
   @doc "Sends `request.fields`. The caller then receives `{:response, request, response}`."
   @spec post(t(), map()) :: t()
   def post(channel, %{fields: fields} = request) do
-    step? = Enum.any?(@step_requests, &is_map_key(fields, &1))
-    %{url: url, index: index} = channel = if step?, do: channel, else: take_idle_checks(channel)
+    %{url: url, index: index} = channel
     fields = if channel.current?, do: fields, else: downgrade(fields)
     owner = self()
     spawn_link(fn -> send(owner, {:response, request, poll(url, index, fields)}) end)
     %{channel | index: index + 1}
   end
 
-  @doc "Asks the proxy to pass on idle checks. A function that only runs steps saves that request."
+  @doc "Asks the proxy to pass on idle checks. It would take a busy branch for an idle one."
   @spec take_idle_checks(t()) :: t()
-  def take_idle_checks(%{current?: true, idle?: false} = channel),
-    do: post(%{channel | idle?: true}, %{fields: %{idle: %{}}})
-
+  def take_idle_checks(%{current?: true} = channel), do: post(channel, %{fields: %{idle: %{}}})
   def take_idle_checks(channel), do: channel
 
   @doc "Reports code that a replay may not repeat. Each kind of warning is sent once."
@@ -37,8 +34,11 @@ defmodule Callboard.Workflow.Channel do
   def notice(channel, reason, message, blocks?) do
     fields = %{notice: %{reason: reason, message: message, blocks: blocks?}}
 
-    if channel.current? and (blocks? or reason not in channel.warnings),
-      do: post(%{channel | warnings: [reason | channel.warnings]}, %{fields: fields}),
+    # The node compares the ignored fields with those of the first execution, so it needs each of them.
+    key = if reason == "FIELD_IGNORED", do: message, else: reason
+
+    if channel.current? and (blocks? or key not in channel.warnings),
+      do: post(%{channel | warnings: [key | channel.warnings]}, %{fields: fields}),
       else: channel
   end
 

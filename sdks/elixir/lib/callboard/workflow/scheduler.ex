@@ -38,8 +38,10 @@ defmodule Callboard.Workflow.Scheduler do
 
   @doc "Returns the result of `main`, or `:suspended`."
   @spec run(Channel.t(), (-> map())) :: map() | :suspended
-  def run(channel, main),
-    do: loop(start_linked(%__MODULE__{channel: channel}, fn -> {:done, main.()} end))
+  def run(channel, main) do
+    state = %__MODULE__{channel: Channel.take_idle_checks(channel)}
+    loop(start_linked(state, fn -> {:done, main.()} end))
+  end
 
   defp loop(state) do
     receive do
@@ -48,9 +50,9 @@ defmodule Callboard.Workflow.Scheduler do
       message -> loop(handle(message, state))
     after
       timeout(state) ->
-        loop(
-          if Processes.waiting?(state.processes), do: advance(state), else: inspect_active(state)
-        )
+        if Processes.waiting?(state.processes),
+          do: loop(advance(state)),
+          else: loop(update_in(state.processes, &Processes.inspect_active/1))
     end
   end
 
@@ -63,14 +65,6 @@ defmodule Callboard.Workflow.Scheduler do
       {false, true} -> @urgent_interval
       {false, false} -> @background_interval
     end
-  end
-
-  defp inspect_active(state) do
-    state = update_in(state.processes, &Processes.inspect_active/1)
-
-    if Processes.foreign_wait(state.processes),
-      do: update_in(state.channel, &Channel.take_idle_checks/1),
-      else: state
   end
 
   defp advance(state) do
@@ -378,8 +372,12 @@ defmodule Callboard.Workflow.Scheduler do
   defp record_join(state, _from, _other_reply), do: state
 
   defp check_operation(state, _lineage, fields)
-       when is_map_key(fields, :finish) or is_map_key(fields, :restart),
-       do: warn_of_unread(state)
+       when is_map_key(fields, :restart) or fields.finish == %{} do
+    running? = &Branches.running?(state.branches, &1)
+    state |> warn(BranchMonitor.unread_signals(state.monitor, running?)) |> warn_of_unread()
+  end
+
+  defp check_operation(state, _lineage, %{finish: _error}), do: warn_of_unread(state)
 
   defp check_operation(state, lineage, fields) do
     state

@@ -27,8 +27,10 @@ defmodule Callboard.Workflow.StepResult do
       reraise error, __STACKTRACE__
   else
     value ->
-      # The senders of signals often add fields.
-      if kind != :signal, do: check_stored(wf, name, json, type)
+      if kind == :signal,
+        do: check_sent(wf, "the signal #{inspect(name)}", json, type),
+        else: check_stored(wf, name, json, type)
+
       value
   end
 
@@ -50,13 +52,23 @@ defmodule Callboard.Workflow.StepResult do
   @doc "Checks the stored JSON tree against the type that the current code declares."
   @spec check_stored(Workflow.t(), String.t(), term(), Struct.type() | nil) :: :ok
   def check_stored(wf, operation, json, type) do
-    with {module, field} <- type && renamed(type, json) do
-      message =
-        "the stored result of the operation #{inspect(operation)} has the field " <>
-          "#{inspect(field)}, which #{inspect(module)} no longer reads, and lacks another field; " <>
-          "if you have renamed the field, declare the old name too until this run has finished"
+    subject = "the stored result of the operation #{inspect(operation)}"
+    report_renamed(wf, "FIELD_NOT_RESTORED", subject, json, type)
+  end
 
-      Execution.warn(wf, "FIELD_NOT_RESTORED", message)
+  @doc "Checks an input or a signal. The node warns only if the first execution has read the field."
+  @spec check_sent(Workflow.t(), String.t(), term(), Struct.type() | nil) :: :ok
+  def check_sent(wf, subject, json, type),
+    do: report_renamed(wf, "FIELD_IGNORED", subject, json, type)
+
+  defp report_renamed(wf, reason, subject, json, type) do
+    with field when is_binary(field) <- type && renamed(type, json) do
+      message =
+        "#{subject} has the field #{inspect(field)}, which its type no longer reads, and lacks " <>
+          "another field; if you have renamed the field, declare the old name too until this " <>
+          "run has finished"
+
+      Execution.warn(wf, reason, message)
     end
 
     :ok
@@ -100,7 +112,7 @@ defmodule Callboard.Workflow.StepResult do
     {known, unknown} = Map.split(json, Enum.map(types, &elem(&1, 0)))
 
     case Enum.find(unknown, fn {_name, value} -> value != nil end) do
-      {name, _value} when map_size(known) < length(types) -> {module, name}
+      {name, _value} when map_size(known) < length(types) -> name
       _none -> Enum.find_value(types, fn {name, type} -> renamed(type, known[name]) end)
     end
   end
