@@ -75,6 +75,7 @@ func (f workflowRunner[In, Out]) run(t *turn) (*hostv1.TurnResult, error) {
 	context.AfterFunc(t.Context, x.close)
 	root := new(branches.Branch)
 	call := func() (*Payload, error) {
+		checkFields[In](x, branches.FieldIgnored, "the input", t.frame.Payload)
 		out, err := f(&Workflow{execution: x, branch: root}, in)
 		if err != nil {
 			return nil, err
@@ -138,7 +139,7 @@ func (x *execution) reportEnd(value *Payload, cause error) (*hostv1.TurnResult, 
 		finish.Outcome = &hostv1.WorkflowFinish_Exception{Exception: failure}
 		if declared, _ := errors.AsType[*Error](cause); declared != nil {
 			finish.Outcome = &hostv1.WorkflowFinish_Failure{Failure: failure}
-			finish.ErrorClass = errorchain.Encode[*Error](cause)
+			finish.ErrorClass = errorchain.Encode[*Error](cause, x.turn.Self().Type)
 		}
 		finish.StackTrace = stack
 		result.Outcome = &hostv1.TurnResult_Error{Error: failure}
@@ -154,7 +155,7 @@ func (x *execution) errorOf(response *hostv1.WorkflowResponse) error {
 		return nil
 	}
 	failure.cause = errorchain.Decode(response.ErrorClass, errorchain.Owner{
-		Outer: failure, Unrelated: ErrSuspended,
+		Outer: failure, Unrelated: ErrSuspended, Workflows: x.turn.executor.registry.workflows,
 		Restored: func(own error) { x.restored.Store(&own, failure) },
 		Warn:     func(message string) { x.warn(branches.ErrorNotRestored, message) },
 	})

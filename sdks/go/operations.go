@@ -161,10 +161,14 @@ func (q *requestTable) Settled() {
 // Pending returns the number of operations that the function waits for.
 func (q *requestTable) Pending() int { return len(q.awaited) }
 
-// Notice sends one warning for each reason.
+// Notice sends one warning for each reason. It sends each ignored field, which the node compares with the first execution.
 func (q *requestTable) Notice(reason, message string, blocks bool) {
-	if q.turn.hasUpdates() && (blocks || !q.noticed[reason]) {
-		put(&q.noticed, reason, true)
+	key := reason
+	if reason == branches.FieldIgnored {
+		key = message
+	}
+	if q.turn.hasUpdates() && (blocks || !q.noticed[key]) {
+		put(&q.noticed, key, true)
 		notice := &hostv1.WorkflowNotice{Reason: reason, Message: clip(message, errorBytesMax), Blocks: blocks}
 		q.post(&hostv1.WorkflowRequest{Request: &hostv1.WorkflowRequest_Notice{Notice: notice}})
 	}

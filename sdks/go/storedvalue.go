@@ -94,7 +94,6 @@ func restore[T any](x *execution, kind valueKind, name string, payload *Payload)
 	default:
 		value, err = decode[T]("result", payload)
 	}
-	_, isMessage := any(value).(proto.Message) // its JSON names are not those of its struct
 	switch {
 	case err != nil && kind == stepResult: // a handler would take err for a failure of the step, which has succeeded
 		x.logUnexpected("the stored result of the step does not fit its type", err, "step", name)
@@ -103,13 +102,25 @@ func restore[T any](x *execution, kind valueKind, name string, payload *Payload)
 	case err != nil: // another program has written the value, so a handler may expect err
 		x.warn(branches.ValueNotRestored, fmt.Sprintf("%s %q does not fit its type; if a deploy has changed that type, the run "+
 			"may have taken another path", kind, name))
-	case kind != signalValue && !isMessage && mediaType(payload) == mediaJSON: // the senders of signals often add fields
-		if field := exactjson.RenamedField(reflect.TypeFor[T](), payload.Data); field != "" {
-			x.warn(branches.FieldNotRestored, fmt.Sprintf("the stored result of the operation %q has the field %q, which its type no "+
-				"longer reads, and lacks another field; if you have renamed the field, read the old name too", name, field))
-		}
+	case kind == signalValue:
+		checkFields[T](x, branches.FieldIgnored, fmt.Sprintf("%s %q", kind, name), payload)
+	default:
+		checkFields[T](x, branches.FieldNotRestored, fmt.Sprintf("the stored result of the operation %q", name), payload)
 	}
 	return value, err
+}
+
+// checkFields reports a field that a deploy may have renamed. The senders of inputs and signals often add fields, so
+// those have the reason FieldIgnored, for which the node warns only if the first execution did not send the same message.
+func checkFields[T any](x *execution, reason, subject string, payload *Payload) {
+	_, isMessage := any(*new(T)).(proto.Message) // its JSON names are not those of its struct
+	if isMessage || mediaType(payload) != mediaJSON {
+		return
+	}
+	if field := exactjson.RenamedField(reflect.TypeFor[T](), payload.Data); field != "" {
+		x.warn(reason, fmt.Sprintf("%s has the field %q, which its type no longer reads, and lacks another field; if you have "+
+			"renamed the field, read the old name too", subject, field))
+	}
 }
 
 // encodeArgument returns the same payload for equal arguments in every process.

@@ -1,6 +1,7 @@
 package callboard_test
 
 import (
+	"fmt"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -52,4 +53,45 @@ func TestARenamedFieldOfAChildsResultWarns(t *testing.T) {
 	call(t, node.Client, onboard.Start, "")
 	runResult(t, node)
 	failsWith(t, warnings(t, node), `FIELD_NOT_RESTORED the stored result of the operation "quote" has the field "Amount"`)
+}
+
+// receiving returns a workflow with the input type In that receives a signal of the type S.
+func receiving[In, S any]() callboard.AnyType {
+	return callboard.NewWorkflow[In, string]("Flow").Define(func(wf *workflow, _ In) (string, error) {
+		if _, err := callboard.NewSignal[S]("Flow", "charged").Wait(wf.Scope("first")); err != nil {
+			return "", err
+		}
+		return "", wf.Sleep("deploy", time.Hour)
+	})
+}
+
+func TestARenamedFieldOfAnInputOrASignalWarnsOnlyAfterADeploy(t *testing.T) {
+	type charge struct{ ChargeID string }
+	type renamed struct{ PaymentID string }
+	flow := callboard.NewWorkflow[charge, string]("Flow")
+	for name, c := range map[string]struct {
+		before, after callboard.AnyType
+		subject       string
+	}{
+		"input":     {receiving[charge, charge](), receiving[renamed, charge](), "the input"},
+		"signal":    {receiving[renamed, charge](), receiving[renamed, renamed](), `the signal "charged"`},
+		"unchanged": {receiving[renamed, renamed](), receiving[renamed, renamed](), ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			node := callboardtest.Start(t, c.before)
+			call(t, node.Client, flow.Start, charge{"c1"})
+			call(t, node.Client, callboard.NewSignal[charge]("Flow", "charged").Action, charge{"c1"})
+			node.Settle()
+			node.Deploy(c.after)
+			node.Advance(time.Hour)
+			_, err := flow.Result(t.Context(), node.Client, "k")
+			ok(t, err)
+			found := call(t, node.Client, flow.Status, none{}).Warnings
+			if c.subject == "" {
+				equal(t, fmt.Sprint(found), "[]")
+			} else {
+				failsWith(t, fmt.Errorf("%v", found), "FIELD_NOT_RESTORED "+c.subject+` has the field "ChargeID"`)
+			}
+		})
+	}
 }

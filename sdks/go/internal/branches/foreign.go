@@ -15,6 +15,7 @@ const (
 	UnreadException   = "UNREAD_EXCEPTION"
 	ArgumentsChanged  = "ARGUMENTS_CHANGED"
 	FieldNotStored    = "FIELD_NOT_STORED"
+	FieldIgnored      = "FIELD_IGNORED"
 	FieldNotRestored  = "FIELD_NOT_RESTORED"
 	ValueNotRestored  = "VALUE_NOT_RESTORED"
 	ErrorNotRestored  = "ERROR_NOT_RESTORED"

@@ -23,6 +23,7 @@ type matcher interface{ Is(error) bool }
 type Owner struct {
 	Outer     error        // the operation's error
 	Unrelated error        // a target that no stored error matches
+	Workflows []string     // the workflows of this host
 	Restored  func(error)  // receives each error that errors.As constructs
 	Warn      func(string) // is called when the original error might have given another answer
 }
@@ -107,6 +108,7 @@ func (s stored) Is(target error) bool {
 	if unknown != "" {
 		s.tree.Warn(fmt.Sprintf("errors.Is cannot call the method Is of the stored %s; extract that type with errors.As first", unknown))
 	}
+	s.checkRenamedType(func(l link) bool { return l.Text == textOf(target) })
 	return false
 }
 
@@ -125,6 +127,7 @@ func (s stored) As(target any) bool {
 			s.tree.Warn(fmt.Sprintf("errors.As cannot construct the stored %s for the interface %v; ask for its concrete type", inner.link().Type, result.Type()))
 		}
 	}
+	s.checkRenamedType(func(l link) bool { return l.resembles(result.Type()) })
 	return false
 }
 
@@ -178,6 +181,7 @@ func (s stored) construct(variable reflect.Value, parents []int) bool {
 	if value.Kind() == reflect.Pointer {
 		value.Set(reflect.New(value.Type().Elem()))
 	}
+	s.checkRenamedField(value)
 	var changed []string
 	for name, field := range fieldsOf(value) {
 		if !s.setField(name, field, parents) {

@@ -20,14 +20,15 @@ var errorType = reflect.TypeFor[error]()
 
 // encoder numbers the errors of a tree, breadth first.
 type encoder struct {
-	outer  error
-	errors []error
+	workflow string
+	outer    error
+	errors   []error
 }
 
 // Encode describes the errors in err's tree. The first one of the type Outer is stored elsewhere. It omits the fields that
 // JSON cannot hold, and the errors that exceed the size limit. It redacts credentials.
-func Encode[Outer error](err error) string {
-	e := encoder{errors: []error{err}}
+func Encode[Outer error](err error, workflow string) string {
+	e := encoder{workflow: workflow, errors: []error{err}}
 	if outer, found := errors.AsType[Outer](err); found {
 		e.outer = outer
 	}
@@ -36,7 +37,7 @@ func Encode[Outer error](err error) string {
 		l := e.describe(e.errors[i])
 		data, _ := json.Marshal(l) // the fields are valid JSON
 		if len(text)+len(data)+len("[]") > chainBytesMax {
-			l.Fields, l.Status, l.Incomplete = nil, nil, true
+			l.Fields, l.Zero, l.Status, l.Incomplete = nil, nil, nil, true
 			data, _ = json.Marshal(l)
 		}
 		if len(text)+len(data)+len("[]") > chainBytesMax || l.IsOuter && len(e.errors) == 1 {
@@ -72,6 +73,7 @@ func (e *encoder) describe(err error) (l link) {
 	l = link{Type: typeName(reflect.TypeOf(err)), Text: textOf(err), IsOuter: err == e.outer}
 	l.Wraps = e.refer(unwrap(err)...)
 	if !l.IsOuter && !l.isFrom("errors", "fmt") { // errors.As cannot ask for the types of these packages
+		l.Workflow, l.Listed = e.workflow, isListed(l.Type)
 		e.addFields(&l, err)
 		addAnswers(&l, err)
 	}
@@ -103,6 +105,7 @@ func (e *encoder) addFields(l *link, err error) {
 	value.Set(reflect.ValueOf(err))
 	for name, field := range fieldsOf(value) {
 		if field.IsZero() {
+			l.Zero = append(l.Zero, name)
 			continue
 		}
 		if cause, isError := field.Interface().(error); isError && name != "" && field.Kind() != reflect.Slice {
