@@ -6,6 +6,7 @@ import io.callboard.sdk.ActorError;
 import io.callboard.sdk.CallException;
 import io.callboard.sdk.ErrorCode;
 import io.callboard.sdk.RetryAdvice;
+import io.callboard.sdk.internal.IncompleteErrors.Losses;
 import io.callboard.sdk.internal.json.ExactJson;
 import java.io.IOException;
 import java.lang.reflect.Field;
@@ -37,14 +38,14 @@ final class ErrorClasses {
   }
 
   /** Redacts credentials. Omits the fields that JSON cannot hold, and the fields and causes that are too large. */
-  static String describe(Throwable thrown) {
+  static String describe(Throwable thrown, ErrorOrigin origin) {
     if (isSdkClass(thrown.getClass())) {
       return "";
     }
     ObjectNode root = ExactJson.MAPPER.createObjectNode();
     ObjectNode parent = root;
     for (Throwable one : chain(thrown)) {
-      add(root, parent, "cause", () -> outline(one, one != thrown));
+      add(root, parent, "cause", () -> outline(one, one != thrown, origin));
       if (!(parent.get("cause") instanceof ObjectNode description)) {
         break;
       }
@@ -61,19 +62,27 @@ final class ErrorClasses {
   }
 
   private static void add(JsonNode root, ObjectNode parent, String name, Callable<JsonNode> value) {
+    JsonNode placeholder = parent.get(name);
     try {
       parent.set(name, value.call());
     } catch (Exception | StackOverflowError e) {
       LOG.log(System.Logger.Level.DEBUG, "cannot store the field {0} of an exception: {1}", name, e);
     }
     if (root.toString().getBytes(StandardCharsets.UTF_8).length > BYTES_MAX) {
-      parent.remove(name);
+      if (placeholder == null) {
+        parent.remove(name);
+      } else {
+        parent.set(name, placeholder);
+      }
     }
   }
 
-  private static JsonNode outline(Throwable thrown, boolean isCause) throws ReflectiveOperationException {
+  private static JsonNode outline(Throwable thrown, boolean isCause, ErrorOrigin origin) throws ReflectiveOperationException {
     ObjectNode description = ExactJson.MAPPER.createObjectNode().put("javaClass", thrown.getClass().getName()).put("message", clip(thrown.getMessage()));
-    description.putObject("fields");
+    origin.mark(description, thrown);
+    // A placeholder tells a field that cannot be stored from one that a deploy adds.
+    ObjectNode placeholders = description.putObject("fields");
+    fields(thrown.getClass()).forEach(field -> placeholders.put(field.getName(), false));
     for (Method getter : ErrorConstructors.getters(thrown.getClass())) {
       Object value = getter.invoke(thrown);
       description.putPOJO(getter.getName(), value instanceof String text ? clip(ErrorRedaction.redact(text)) : value);
@@ -86,12 +95,13 @@ final class ErrorClasses {
 
   /**
    * Returns the own exception if every handler of {@code plain} also catches it. Otherwise, it becomes the cause of {@code plain}.
-   * Adds the names of the fields and classes that it cannot restore to {@code missing}.
+   * Adds the names of the fields and classes that it cannot restore to {@code losses}.
    */
-  static CallException restore(CallException plain, String text, ClassLoader loader, List<String> missing) {
+  static CallException restore(CallException plain, String text, ErrorOrigin origin, Losses losses) {
     try {
       JsonNode description = ExactJson.MAPPER.readTree(text);
-      Throwable own = restoreChain(description, plain, loader, missing);
+      losses.wasCatchable = ErrorOrigin.isCatchable(description);
+      Throwable own = restoreChain(description, plain, origin, losses);
       if (plain.getClass().isInstance(own) && own.getClass().getName().equals(description.path("javaClass").asText()) && !isSdkClass(own.getClass())) {
         return (CallException) own;
       }
@@ -102,25 +112,40 @@ final class ErrorClasses {
   }
 
   /** Skips the exceptions that cannot be created, and one that equals {@code plain}, which is null for a cause. */
-  private static Throwable restoreChain(JsonNode description, CallException plain, ClassLoader loader, List<String> missing) {
+  private static Throwable restoreChain(JsonNode description, CallException plain, ErrorOrigin origin, Losses losses) {
     if (!description.has("javaClass")) {
       return null;
     }
-    Throwable cause = restoreChain(description.path("cause"), null, loader, missing);
+    Throwable cause = restoreChain(description.path("cause"), null, origin, losses);
     try {
-      Class<? extends Throwable> type = Class.forName(description.get("javaClass").asText(), false, loader).asSubclass(Throwable.class);
+      Class<? extends Throwable> type = Class.forName(description.get("javaClass").asText(), false, origin.loader()).asSubclass(Throwable.class);
       if (plain != null && isSdkClass(type)) {
         return cause;
       }
       String message = plain != null && CallException.class.isAssignableFrom(type) ? plain.getMessage() : description.path("message").textValue();
-      Throwable own = create(type, message, description, plain, cause, missing);
+      Throwable own = create(type, message, description, plain, cause, losses.missing);
+      if (origin.isOwn(description)) {
+        losses.renamed.addAll(renamedFields(type, description.path("fields")));
+      }
       String original = withoutAdditions(message, own.getMessage());
-      return Objects.equals(original, message) ? own : create(type, original, description, plain, cause, missing);
+      return Objects.equals(original, message) ? own : create(type, original, description, plain, cause, losses.missing);
     } catch (ReflectiveOperationException | RuntimeException | LinkageError e) {
       LOG.log(System.Logger.Level.WARNING, "cannot restore the exception {0}: {1}", description.get("javaClass"), e);
-      missing.add("the class " + description.get("javaClass").asText());
+      if (!origin.isForeign(description)) {
+        boolean isGone = origin.isOwn(description) && (e instanceof ClassNotFoundException || e instanceof NoClassDefFoundError);
+        (isGone ? losses.renamed : losses.missing).add("the class " + description.get("javaClass").asText());
+      }
       return cause;
     }
+  }
+
+  /** Returns the stored values that have no field, if the class also has a new field. Either alone is a compatible change. */
+  private static List<String> renamedFields(Class<?> type, JsonNode stored) {
+    List<String> names = fields(type).stream().map(Field::getName).toList();
+    return names.stream().allMatch(stored::has) ? List.of() : stored.properties().stream()
+        .filter(field -> !names.contains(field.getKey()) && field.getValue().has("value"))
+        .map(field -> "the field " + type.getSimpleName() + "." + field.getKey())
+        .toList();
   }
 
   /** Removes the text that an overriding getMessage adds, which {@code shown} has twice. */
@@ -141,7 +166,9 @@ final class ErrorClasses {
         ? ErrorConstructors.create(type, message, plain != null ? plain : callOf(description))
         : ErrorConstructors.create(type, message, description);
     for (Field field : fields(type)) {
-      if (!ErrorFields.restore(own, field, description.path("fields").path(field.getName()), cause)) {
+      JsonNode stored = description.path("fields").path(field.getName());
+      boolean isNew = stored.isMissingNode() && ErrorOrigin.isMarked(description);
+      if (!isNew && !ErrorFields.restore(own, field, stored, cause)) {
         missing.add(type.getSimpleName() + "." + field.getName());
       }
     }

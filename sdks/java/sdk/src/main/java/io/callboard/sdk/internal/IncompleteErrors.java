@@ -1,6 +1,7 @@
 package io.callboard.sdk.internal;
 
 import io.callboard.sdk.CallException;
+import java.util.ArrayList;
 import java.util.Collections;
 import java.util.List;
 import java.util.Map;
@@ -13,7 +14,18 @@ public final class IncompleteErrors {
   /** Most handlers ignore the cause of an operation's error, so its missing parts count only once it is read. */
   private static final Map<CallException, Runnable> UNREAD_CAUSES = Collections.synchronizedMap(new WeakHashMap<>());
 
-  private final Set<String> seen = new ConcurrentSkipListSet<>();
+  /** The classes and fields that one operation's error or its causes lack. */
+  static final class Losses {
+    /** The parts that the journal cannot hold. */
+    final List<String> missing = new ArrayList<>();
+    /** The parts that the code no longer has. */
+    final List<String> renamed = new ArrayList<>();
+    /** Whether the original exception was the operation's error, and not its cause. */
+    boolean wasCatchable;
+  }
+
+  private final Set<String> missing = new ConcurrentSkipListSet<>();
+  private final Set<String> renamed = new ConcurrentSkipListSet<>();
 
   IncompleteErrors() {}
 
@@ -26,19 +38,24 @@ public final class IncompleteErrors {
     }
   }
 
-  /** Adds the parts that an operation's error or its causes lack. */
-  void add(CallException error, List<String> missing) {
-    if (!ErrorClasses.isSdkClass(error.getClass())) {
-      seen.addAll(missing);
-    } else if (!missing.isEmpty()) {
-      UNREAD_CAUSES.put(error, () -> seen.addAll(missing));
+  void add(CallException error, Losses losses) {
+    Runnable record = () -> {
+      missing.addAll(losses.missing);
+      renamed.addAll(losses.renamed);
+    };
+    if (!ErrorClasses.isSdkClass(error.getClass()) || losses.wasCatchable && !losses.renamed.isEmpty()) {
+      record.run();
+    } else if (!losses.missing.isEmpty() || !losses.renamed.isEmpty()) {
+      UNREAD_CAUSES.put(error, record);
     }
   }
 
   /** Needs the scheduler's lock. */
   void report(ReplayNotices notices) {
-    if (!seen.isEmpty()) {
-      notices.errorNotRestored(String.join(", ", seen));
+    if (!renamed.isEmpty()) {
+      notices.errorRenamed(String.join(", ", renamed));
+    } else if (!missing.isEmpty()) {
+      notices.errorNotRestored(String.join(", ", missing));
     }
   }
 }

@@ -13,6 +13,8 @@ import java.util.function.Consumer;
 
 /** Reports the code of an execution that a replay may not repeat. The scheduler's lock guards it. */
 final class ReplayNotices {
+  private static final String FIELD_IGNORED = "FIELD_IGNORED";
+
   private final Consumer<WorkflowNotice> sender;
   private final Set<String> warned = new HashSet<>();
   /** The futures that have a native timeout, with the call that has set it. */
@@ -51,6 +53,11 @@ final class ReplayNotices {
     send("ERROR_NOT_RESTORED", finding + "; inspect the exception inside the step, give such fields concrete types, or make them transient", false);
   }
 
+  void errorRenamed(String parts) {
+    String finding = "a stored exception has " + parts + ", which the code no longer has, so its handler may take another path";
+    send("ERROR_NOT_RESTORED", finding + "; if you have renamed or moved it, keep the old one and handle it too", false);
+  }
+
   void collectionNotStored(String step, String property) {
     String finding = "a collection in the result of the step \"" + step + "\" has lost its " + property;
     send("FIELD_NOT_STORED", finding + "; rebuild it in the constructor of the class that contains it, or use a plain collection", false);
@@ -68,8 +75,17 @@ final class ReplayNotices {
   }
 
   void fieldNotRestored(String name, String field) {
-    String finding = "the stored result of the operation \"" + name + "\" has the field \"" + field + "\", which its type no longer reads, and lacks another field";
-    send("FIELD_NOT_RESTORED", finding + "; if you have renamed the field, read the old name too, for example with @JsonAlias", false);
+    send("FIELD_NOT_RESTORED", describeRenamed("the stored result of the operation \"" + name + "\"", field), false);
+  }
+
+  /** Senders often add fields, so the node warns only if the first execution did not send the same message. */
+  void fieldIgnored(String subject, String field) {
+    send(FIELD_IGNORED, describeRenamed(subject, field), false);
+  }
+
+  private static String describeRenamed(String subject, String field) {
+    String finding = subject + " has the field \"" + field + "\", which its type no longer reads, and lacks another field";
+    return finding + "; if you have renamed the field, read the old name too, for example with @JsonAlias";
   }
 
   void unstableDefault(String subject, String field) {
@@ -103,7 +119,7 @@ final class ReplayNotices {
   }
 
   private void send(String reason, String message, boolean blocks) {
-    if (warned.add(reason) || blocks) {
+    if (warned.add(reason.equals(FIELD_IGNORED) ? message : reason) || blocks) {
       sender.accept(WorkflowNotice.newBuilder().setReason(reason).setMessage(message).setBlocks(blocks).build());
     }
   }

@@ -37,7 +37,8 @@ final class SessionWorkflows {
     if (!turn.hasExecution() || !settings.workflows().containsKey(self.type())) {
       return false;
     }
-    WorkflowExecution execution = new WorkflowExecution(this, self, turn, settings.loader());
+    ErrorOrigin origin = new ErrorOrigin(self.type(), settings.workflows().keySet(), settings.loader());
+    WorkflowExecution execution = new WorkflowExecution(this, self, turn, origin);
     executions.put(turn.getTurnId(), execution);
     // The execution may start an attempt during a drain.
     registry.hold(execution);

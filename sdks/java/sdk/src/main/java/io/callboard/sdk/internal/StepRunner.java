@@ -84,6 +84,6 @@ record StepRunner<T>(WorkflowExecution execution, String name, Codec<T> codec, W
     }
     CallError error = execution.errorOf("the step \"" + name + "\"", thrown);
     String trace = error.getCrashed() ? StackTraces.of(thrown) : "";
-    return StepReport.newBuilder().setError(error).setStackTrace(trace).setErrorClass(ErrorClasses.describe(thrown)).build();
+    return StepReport.newBuilder().setError(error).setStackTrace(trace).setErrorClass(ErrorClasses.describe(thrown, execution.errorOrigin)).build();
   }
 }

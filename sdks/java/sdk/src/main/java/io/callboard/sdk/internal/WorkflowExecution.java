@@ -23,7 +23,6 @@ import io.callboard.sdk.internal.json.JsonCodec;
 import io.callboard.sdk.internal.json.UnstableDefaults;
 import io.callboard.type.v1.CallError;
 import io.callboard.type.v1.Payload;
-import java.util.ArrayList;
 import java.util.Collections;
 import java.util.HashSet;
 import java.util.List;
@@ -58,6 +57,7 @@ public final class WorkflowExecution {
 
   final WorkflowRequests requests;
   final ClassLoader loader;
+  final ErrorOrigin errorOrigin;
   /** Confined to the event loop. */
   final Set<RunningAttempt> attempts = new HashSet<>();
   private final SessionWorkflows owner;
@@ -72,11 +72,12 @@ public final class WorkflowExecution {
   private final Map<Integer, CompletableFuture<Payload>> writes = new ConcurrentHashMap<>();
   private final AtomicInteger writeIndex = new AtomicInteger(StreamWriters.WRITE_INDEX_FIRST);
 
-  WorkflowExecution(SessionWorkflows owner, ActorId self, Turn turn, ClassLoader loader) {
+  WorkflowExecution(SessionWorkflows owner, ActorId self, Turn turn, ErrorOrigin errorOrigin) {
     this.owner = owner;
     this.self = self;
     this.turn = turn;
-    this.loader = loader;
+    this.loader = errorOrigin.loader();
+    this.errorOrigin = errorOrigin;
     this.requests =
         new WorkflowRequests(turn, request -> owner.send(HostFrame.newBuilder().setWorkflowRequest(request)), this::reportMissed, this::reportUnread);
     this.branches = new WorkflowBranches(requests, loader);
@@ -103,9 +104,10 @@ public final class WorkflowExecution {
     CompletableFuture<TurnResult.Builder> outcome = new CompletableFuture<>();
     outcome.thenAccept(this::end).whenComplete((none, error) -> cancel());
     branches.startRoot(() -> complete(outcome, () -> {
+      Payload payload = turn.getPayload();
       I input;
       try {
-        input = type.input() instanceof JsonCodec<I> json ? json.decodeArgument(turn.getPayload()) : type.input().decode(turn.getPayload());
+        input = type.input() instanceof JsonCodec<I> json ? json.decodeArgument(payload, onIgnored("the input")) : type.input().decode(payload);
       } catch (IllegalArgumentException e) {
         String message = "the input of " + self + " cannot be read: " + e.getMessage();
         return TurnResult.newBuilder().setError(Wire.refusal(ErrorCode.INVALID_ARGUMENT, TurnEngine.BAD_ARGUMENT, message));
@@ -113,7 +115,7 @@ public final class WorkflowExecution {
         return fail(e);
       }
       try {
-        checkDefaults("the input", type.input(), turn.getPayload(), input);
+        checkDefaults("the input", type.input(), payload, input);
         Payload result = encode(type.result(), bind.apply(input).call());
         return finish(WorkflowFinish.newBuilder(), TurnResult.newBuilder().setReply(result));
       } catch (Throwable e) {
@@ -150,10 +152,14 @@ public final class WorkflowExecution {
     while (true) {
       WorkflowResponse response = requests.exchange(new WorkflowRequests.Operation(request, starter));
       if (response.hasError()) {
-        List<String> missing = new ArrayList<>();
-        CallException error = ErrorClasses.restore(Wire.exception(response.getError()), response.getErrorClass(), loader, missing);
+        var losses = new IncompleteErrors.Losses();
+        CallException error = ErrorClasses.restore(Wire.exception(response.getError()), response.getErrorClass(), errorOrigin, losses);
         ErrorClasses.chain(error).forEach(part -> received.put(part, response));
-        incomplete.add(error, missing);
+        incomplete.add(error, losses);
+        if (!losses.renamed.isEmpty()) {
+          // The handler's next operation may already block the run.
+          requests.scheduler.locked(() -> incomplete.report(requests.notices));
+        }
         if (request.getShielded()) {
           branches.unread.onShieldedError(error);
         }
@@ -178,10 +184,10 @@ public final class WorkflowExecution {
   public <T> T restore(WorkflowRequest.Builder request, Codec<T> codec, Payload value) {
     String name = request.hasSignal() ? request.getSignal().getSignal() : request.getName();
     try {
-      // The senders of signals often add fields.
-      return codec instanceof JsonCodec<T> json && !request.hasSignal()
-          ? json.decodeResult(value, field -> requests.scheduler.locked(() -> requests.notices.fieldNotRestored(name, field)))
-          : codec.decode(value);
+      Consumer<String> onRenamed = request.hasSignal()
+          ? onIgnored("the signal \"" + name + "\"")
+          : field -> requests.scheduler.locked(() -> requests.notices.fieldNotRestored(name, field));
+      return codec instanceof JsonCodec<T> json ? json.decodeResult(value, onRenamed) : codec.decode(value);
     } catch (RuntimeException e) {
       if (request.hasStep()) {
         // A handler would take this exception for a failure of the step, which has succeeded.
@@ -194,6 +200,10 @@ public final class WorkflowExecution {
       }
       throw e;
     }
+  }
+
+  private Consumer<String> onIgnored(String subject) {
+    return field -> requests.scheduler.locked(() -> requests.notices.fieldIgnored(subject, field));
   }
 
   /** Requests a patch, or shares the outcome of the first request with its name. */
@@ -323,7 +333,7 @@ public final class WorkflowExecution {
     requests.checkRunning();
     TurnResult.Builder result = TurnResult.newBuilder().setError(errorOf("the function", thrown));
     if (isFailure(thrown)) {
-      String errorClass = received.containsKey(thrown) ? received.get(thrown).getErrorClass() : ErrorClasses.describe(thrown);
+      String errorClass = received.containsKey(thrown) ? received.get(thrown).getErrorClass() : ErrorClasses.describe(thrown, errorOrigin);
       return finish(WorkflowFinish.newBuilder().setFailure(result.getError()).setErrorClass(errorClass), result);
     }
     String trace = StackTraces.of(thrown);

@@ -212,18 +212,33 @@ public final class JsonCodec<T> implements Codec<T> {
   }
 
   /**
-   * Decodes the result of a step, a call or a child. Only a result with unknown fields is inspected further.
+   * Decodes a signal, or the result of a step, a call or a child. Only a value with unknown fields is inspected further.
    *
    * @param payload the bytes
    * @param onRenamed receives the old name of a field that a deploy has probably renamed
    * @return the value
    */
   public T decodeResult(Payload payload, Consumer<String> onRenamed) {
+    return decode(payload, reader, onRenamed);
+  }
+
+  /**
+   * Decodes the input of a workflow as strictly as an argument, and inspects it like a result.
+   *
+   * @param payload the bytes
+   * @param onRenamed receives the old name of a field that a deploy may have renamed
+   * @return the value
+   */
+  public T decodeArgument(Payload payload, Consumer<String> onRenamed) {
+    return decode(payload, arguments, onRenamed);
+  }
+
+  private T decode(Payload payload, ObjectReader with, Consumer<String> onRenamed) {
     UnknownFieldCollector unknown = new UnknownFieldCollector();
-    T value = decode(payload, reader.withHandler(unknown));
+    T value = decode(payload, with.withHandler(unknown));
     String renamed;
     try {
-      renamed = unknown.names.isEmpty() ? null : RenamedFields.find(tree(payload), tree(write(value)), unknown.names);
+      renamed = unknown.names.isEmpty() ? null : RenamedFields.find(tree(payload), tree(withRepeatableSets(value, write(value))), unknown.names);
     } catch (IOException | RuntimeException | StackOverflowError notEncodable) {
       // A getter may fail without the missing field, but a warning must not block the run.
       return value;
