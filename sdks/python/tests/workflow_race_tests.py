@@ -113,6 +113,34 @@ async def a_signal_that_a_loser_takes_is_read_or_reported(reader: str) -> None:
         )
 
 
+@pytest.mark.parametrize("always_replay", [False, True])
+async def a_signal_that_a_loser_takes_before_a_restart_is_reported(always_replay: bool) -> None:
+    started, signalled = asyncio.Event(), asyncio.Event()
+
+    async def slow() -> None:
+        started.set()
+        await signalled.wait()
+
+    @workflow
+    async def rounds(wf: Workflow, is_last: bool) -> bool:
+        if is_last:
+            return await wf.signal("stop", timeout=0) is not None
+        await _first(wf.signal("stop"), wf.sleep("nap", 0.001))
+        await wf.step("slow", slow)
+        await wf.restart(True)
+
+    async with TestNode(rounds, always_replay=always_replay) as node:
+        run = rounds.ref(node.client, "r")
+        await run.start(False)
+        await started.wait()
+        await run.signal("stop")
+        signalled.set()
+        assert (await run.result(), await _warnings(run)) in (
+            (True, []),
+            (False, ["OVERLAPPING_WAITS"]),
+        )
+
+
 @pytest.mark.parametrize("form", ["wait", "as_completed", "no race"])
 async def a_later_wait_precedes_only_a_loser(form: str) -> None:
     @workflow

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from types import FrameType, SimpleNamespace
 from typing import Any
 
-from . import errorfields, errorhandlers, jsontext, loadedclasses, typedvalues
+from . import errorchanges, errorfields, errorhandlers, jsontext, loadedclasses, typedvalues
 from .errorfields import ERROR_CLASS_BYTES_MAX, GROUP, STANDARD_FIELDS, Stored
 from .errors import ActorError, CallError, Code
 from .protocol.callboard.type.v1 import type_pb2
@@ -82,11 +82,20 @@ def describe(error: BaseException) -> str:
     return text.decode() if any(stored.values()) and len(text) <= ERROR_CLASS_BYTES_MAX else ""
 
 
-def restore(plain: CallError, description: str, warn: Callable[[str, str], None]) -> CallError:
-    """Returns the error as an instance of the most specific of its classes that is loaded."""
+def restore(
+    plain: CallError, description: str, warn: Callable[[str, str], None], is_foreign: bool = False
+) -> CallError:
+    """Returns the error as an instance of the most specific of its classes that is loaded.
+    `is_foreign` is true if another application may have raised it.
+    """
     # A child in another language has another format.
     with contextlib.suppress(ValueError, LookupError, TypeError):
-        error = _restore(plain, jsontext.loads(description.encode()), is_own=False)
+        stored: Any = jsontext.loads(description.encode())
+        if is_foreign:
+            errorchanges.forget_classes(stored)
+        elif change := errorchanges.find_change(stored):
+            warn("ERROR_NOT_RESTORED", change)
+        error = _restore(plain, stored, is_own=False)
         if isinstance(error, _Combined):
             error._callboard_warn = warn
         return error

@@ -10,7 +10,7 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-from . import jsontext, loadedclasses, typedvalues
+from . import errorchanges, jsontext, loadedclasses, typedvalues
 from .errors import ActorError, CallError, Code
 
 ERROR_CLASS_BYTES_MAX = 16 * 1024
@@ -31,7 +31,7 @@ _CREDENTIAL = re.compile(
 _REQUEST_FIELDS = ("config", "options", "request", "request_info")
 
 #: Has the classes in `python`, the `fields`, and the names of the `missing` fields. A nested
-#: `CallError` also has its protobuf form in `wire`.
+#: `CallError` also has its protobuf form in `wire`. `declared` belongs to `errorchanges`.
 Stored = dict[str, Any]
 
 
@@ -57,9 +57,12 @@ def store(error: BaseException, *, depth: int = 0) -> Stored:
             field = _store_field(value, depth + 1)
             sizes[name] = len(jsontext.text(field))
             fields[name] = field
-    classes = [loadedclasses.name_of(kind) for kind in type(error).__mro__ if is_own(kind)]
+    kinds = [kind for kind in type(error).__mro__ if is_own(kind)]
+    stored: Stored = {"python": [loadedclasses.name_of(kind) for kind in kinds], "fields": fields}
+    if declared := errorchanges.describe_classes(kinds):
+        stored["declared"] = declared
     while True:
-        stored = {"python": classes, "fields": fields, "missing": sorted(values.keys() - fields)}
+        stored["missing"] = sorted(values.keys() - fields)
         if not fields or len(jsontext.text(stored)) <= ERROR_CLASS_BYTES_MAX:
             return stored
         del fields[max(fields, key=sizes.__getitem__)]

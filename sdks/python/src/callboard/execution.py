@@ -23,6 +23,7 @@ from .protocol.callboard.type.v1.type_pb2 import ActorId, Payload, RetryPolicy
 from .racebranches import ENCLOSING
 from .sortedsets import with_stable_order
 from .stacktraces import stack_trace
+from .stepvalues import describe_ignored
 from .streamcalls import StreamCalls
 from .turnprotocols import Link
 from .unstablefields import find_changed, find_generated
@@ -136,6 +137,13 @@ class Execution:
             )
         return value
 
+    def receive(self, codec: Codec[T], payload: Payload, subject: str) -> T:
+        """Like `decode`, for the input or a signal, whose sender may add fields on purpose."""
+        value = self.decode(codec, payload, subject)
+        for message in describe_ignored(codec, payload, value, subject):
+            self.warn("FIELD_IGNORED", message, key=message)
+        return value
+
     def check_size(self, payload: Payload) -> Payload:
         """Returns the payload. Raises ValueError if it is too large to send."""
         if 0 < (limit := self._link.payload_bytes_max) < (size := len(payload.data)):
@@ -241,10 +249,10 @@ class Execution:
         """Returns whether the function waits for an outcome."""
         return self._awaited_outcomes > 0
 
-    def warn(self, reason: str, message: str) -> None:
-        """Sends the first warning of each kind."""
-        if self._number and reason not in self._warnings:
-            self._warnings.add(reason)
+    def warn(self, reason: str, message: str, *, key: str = "") -> None:
+        """Sends the first warning with each key, which by default is the reason."""
+        if self._number and (key or reason) not in self._warnings:
+            self._warnings.add(key or reason)
             self._send(pb.WorkflowRequest(notice=pb.WorkflowNotice(reason=reason, message=message)))
 
     def block(self, reason: str, message: str) -> None:
@@ -305,7 +313,7 @@ class Execution:
         definition = self.definition
         assert definition.function is not None, "the host has checked it"
         try:
-            argument = self.decode(definition.input, self._turn.payload, "the input")
+            argument = self.receive(definition.input, self._turn.payload, "the input")
         except PayloadError as error:
             return TurnResult(error=turnresults.bad_argument(definition.name, error).to_proto())
         finish = pb.WorkflowFinish()

@@ -25,6 +25,7 @@ from .buildlabel import build_label
 from .connectionconfig import ConnectionConfig, Token
 from .connections import Connections
 from .definition import INIT_ACTIONS
+from .errorchanges import remember_packages
 from .errors import HostError
 from .executor import Executor
 from .health import HostHealth
@@ -119,6 +120,7 @@ class Host:
             server, credentials=credentials, ca=ca, cert=cert, cert_key=cert_key, token=token
         )
         if self._workflows:
+            remember_packages()
             functions = [one.function for one in self._workflows.values()]
             labels = {**build_label(functions), **(labels or {})}
         self._config = HostConfig(

@@ -17,9 +17,7 @@ def find(name: str, base: type[Any] = object) -> Any:
     if no other class has its name.
     """
     module, _, path = name.partition(":")
-    found: Any = sys.modules.get(module)
-    for part in path.split("."):
-        found = getattr(found, "__dict__", {}).get(part)
+    found = in_module(name)
     if isinstance(found, type) and issubclass(found, base):
         return found
     # Each execution has its own copy of a class that is defined inside the workflow function.
@@ -27,10 +25,24 @@ def find(name: str, base: type[Any] = object) -> Any:
         found = frame.f_locals.get(path.rpartition(".")[2])
         if isinstance(found, type) and issubclass(found, base) and name_of(found) == name:
             return found
-    namesakes = [kind for kind in _subclasses(base) if kind.__qualname__ == path]
-    if exact := [kind for kind in namesakes if kind.__module__ == module]:
+    kinds = namesakes(path, base)
+    if exact := [kind for kind in kinds if kind.__module__ == module]:
         return exact[-1]
-    return namesakes[0] if len(namesakes) == 1 else _parametrized(module, path)
+    return kinds[0] if len(kinds) == 1 else _parametrized(module, path)
+
+
+def in_module(name: str) -> Any:
+    """Returns the value that a loaded module has under this name, or None."""
+    module, _, path = name.partition(":")
+    found: Any = sys.modules.get(module)
+    for part in path.split("."):
+        found = getattr(found, "__dict__", {}).get(part)
+    return found
+
+
+def namesakes(path: str, base: type[Any]) -> list[type[Any]]:
+    """Returns the subclasses of `base` with this qualified name, in any module."""
+    return [kind for kind in _subclasses(base) if kind.__qualname__ == path]
 
 
 def _parametrized(module: str, path: str) -> Any:

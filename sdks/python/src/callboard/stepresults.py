@@ -87,11 +87,11 @@ def restore(
             advice = "if a deploy has changed that type, the run may have taken another path"
             execution.warn("VALUE_NOT_RESTORED", f"{finding}; {advice}")
         raise
-    if detector is not None and (field := detector.renamed_field(payload, value)):
+    if detector is not None and (fields := detector.renamed_fields(payload, value)):
         execution.warn(
             "FIELD_NOT_RESTORED",
-            f"the stored result of operation {name!r} has the field {field!r}, which its type no "
-            "longer reads, and lacks another field; if you have renamed the field, keep the old "
+            f"the stored result of operation {name!r} has the field {fields[0]!r}, which its type "
+            "no longer reads, and lacks another field; if you have renamed the field, keep the old "
             "one until its runs have finished, or give a Pydantic field an alias",
         )
     return value

@@ -10,7 +10,16 @@ from google.protobuf.message import Message
 
 from . import jsontext, typedvalues, valuedetails
 from .actor import default_codec
-from .codec import JSON, PROTOBUF, ExactCodec, any_payload, fill_payload, media_type
+from .codec import (
+    JSON,
+    PROTOBUF,
+    Codec,
+    ExactCodec,
+    JsonCodec,
+    any_payload,
+    fill_payload,
+    media_type,
+)
 from .errors import PayloadError
 from .protocol.callboard.type.v1.type_pb2 import Payload
 from .sortedsets import with_stable_order
@@ -18,6 +27,8 @@ from .unstablefields import find_renamed
 
 #: Larger arguments are sent as a hash.
 ARGUMENT_BYTES_MAX = 4096
+#: The node remembers no more ignored fields of a run than this.
+IGNORED_FIELDS_MAX = 32
 #: A value that its declared type cannot restore is stored as `{"$pythonTypes": ..., "value": ...}`.
 #: The first field has a description of `typedvalues`, or an object with `valuedetails`.
 _TYPES = "$pythonTypes"
@@ -80,19 +91,19 @@ class StepCodec:
                 raise
             return with_stable_order(value)
 
-    def renamed_field(self, payload: Payload, decoded: object) -> str | None:
-        """Names a field of a stored value that a deploy has probably renamed."""
+    def renamed_fields(self, payload: Payload, decoded: object) -> list[str]:
+        """Names the fields of a stored value that a deploy has probably renamed."""
         has_types = self._is_declared or payload.content_type == _WRAPPER_TYPE
         if not has_types or b"{" not in payload.data:
-            return None
+            return []
         try:
             current = self.encode(decoded, details=False)
-        except (TypeError, ValueError):
-            return None
+        except Exception:  # The serializer of a type that is only received can raise anything.
+            return []
         formats = {media_type(it.content_type) for it in (payload, current)}
         if current.data == payload.data or not formats <= {JSON, _WRAPPER_TYPE}:
-            return None
-        return find_renamed(_unwrap(payload), _unwrap(current))
+            return []
+        return list(dict.fromkeys(find_renamed(_unwrap(payload), _unwrap(current))))
 
     def _with_details(self, value: object, payload: Payload) -> Payload:
         if not self._is_declared or payload.content_type != JSON:
@@ -103,6 +114,21 @@ class StepCodec:
             return payload
         details = valuedetails.find(value, decoded, typedvalues.split, payload.data)
         return _wrap(details, jsontext.loads(payload.data)) if details else payload
+
+
+def describe_ignored(codec: Codec[Any], payload: Payload, value: object, subject: str) -> list[str]:
+    """Describes the fields of an input or a signal that a deploy may have renamed. The node
+    compares these messages between executions, so they name only the subject and the field.
+    """
+    # A plain container keeps every field, and need not be encoded again.
+    if not isinstance(codec, JsonCodec) or codec.value_type in (None, dict, list, dict[str, Any]):
+        return []
+    return [
+        f"{subject} has the field {field!r}, which its type no longer reads, and lacks another "
+        "field; if you have renamed the field, keep the old one until its runs have finished, or "
+        "give a Pydantic field an alias"
+        for field in StepCodec(codec.value_type).renamed_fields(payload, value)[:IGNORED_FIELDS_MAX]
+    ]
 
 
 def fingerprint(name: str, arguments: tuple[object, ...]) -> Payload:

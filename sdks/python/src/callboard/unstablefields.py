@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import dataclasses
 import functools
-import itertools
 from collections.abc import Callable, Iterable, Iterator
 from datetime import date
 from typing import Any, NamedTuple
@@ -61,9 +60,9 @@ def find_changed(
     return None
 
 
-def find_renamed(stored: object, current: object) -> str | None:
-    """Names a field of the stored JSON whose value was not read, in an object that also has a new
-    field. `current` is the JSON of the decoded value.
+def find_renamed(stored: object, current: object) -> Iterator[str]:
+    """Names each field of the stored JSON whose value was not read, in an object that also has a
+    new field. `current` is the JSON of the decoded value.
     """
     pairs: Iterable[tuple[object, object]] = ()
     if isinstance(stored, list) and isinstance(current, list):
@@ -73,9 +72,10 @@ def find_renamed(stored: object, current: object) -> str | None:
         for name, value in stored.items() if added else ():
             # An alias puts the value into a new field.
             if name not in current and value is not None and value not in added:
-                return str(name)
+                yield str(name)
         pairs = ((value, current[name]) for name, value in stored.items() if name in current)
-    return next(filter(None, itertools.starmap(find_renamed, pairs)), None)
+    for pair in pairs:
+        yield from find_renamed(*pair)
 
 
 @functools.lru_cache(_CLASSES_CACHED_MAX)

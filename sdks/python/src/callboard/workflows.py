@@ -180,7 +180,7 @@ class Workflow:
         if response.HasField("timed_out"):
             return None
         subject = f"the signal {declared.name!r}"
-        decode = functools.partial(self._execution.decode, declared.codec, subject=subject)
+        decode = functools.partial(self._execution.receive, declared.codec, subject=subject)
         value = restore(self._execution, "signal", declared.name, response.value, decode)
         return Received(value, response.sender or None)
 
@@ -219,7 +219,7 @@ class Workflow:
         """Starts another run and returns its result. By default, the node chooses its id."""
         action = ActionDef("", "", workflow.input, workflow.result)
         start: Call[T] = Call(self, self.actor_id(workflow.name, id), action, value, {})
-        return await self._call(name, "child", start, undo)
+        return await self._call(name, "child", start, undo, is_foreign=workflow.function is None)
 
     async def race(
         self, name: str, /, **branches: Callable[[Workflow], Awaitable[T]]
@@ -284,7 +284,9 @@ class Workflow:
         )
         raise AssertionError("the node ends the execution instead of accepting a restart")
 
-    async def _call(self, name: str, kind: str, call: Call[T], undo: UndoCall[T] | None) -> T:
+    async def _call(
+        self, name: str, kind: str, call: Call[T], undo: UndoCall[T] | None, is_foreign: bool = True
+    ) -> T:
         def compensate(order: pb.UndoOperation) -> tuple[pb.WorkflowRequest, StepBody | None]:
             assert undo is not None
             inverse = undo(codec.decode(order.value) if order.value.content_type else None)
@@ -296,7 +298,7 @@ class Workflow:
         if undo is not None:
             self._execution.compensations[self._prefix + name] = compensate
         fields = {kind: self._encode_call(call), "has_undo": undo is not None}
-        response = await self._request(name, None, **fields)
+        response = await self._request(name, None, is_foreign, **fields)
         decode = functools.partial(self._execution.decode, codec, subject=f"the result of {name!r}")
         detector = StepCodec(codec.value_type) if isinstance(codec, JsonCodec) else None
         return restore(self._execution, kind, self._prefix + name, response.value, decode, detector)
@@ -313,11 +315,10 @@ class Workflow:
         return pb.WorkflowRequest(name=self._prefix + name, shielded=self._shielded, **fields)
 
     async def _request(
-        self, name: str, body: StepBody | None = None, **fields: Any
+        self, name: str, body: StepBody | None = None, is_foreign: bool = False, **fields: Any
     ) -> pb.WorkflowResponse:
-        return _checked(
-            self._execution, await self._execution.request(self._message(name, **fields), body)
-        )
+        response = await self._execution.request(self._message(name, **fields), body)
+        return _checked(self._execution, response, is_foreign)
 
 
 def _result_type(body: Any) -> Any:
@@ -344,13 +345,15 @@ class _Stopped(CallError, asyncio.TimeoutError):
     """A stopped operation. In older journals, a timer of asyncio may have stopped it."""
 
 
-def _checked(execution: Execution, response: pb.WorkflowResponse) -> pb.WorkflowResponse:
+def _checked(
+    execution: Execution, response: pb.WorkflowResponse, is_foreign: bool = False
+) -> pb.WorkflowResponse:
     error = response.error
     if error.reason == "OPERATION_STOPPED":
         raise _Stopped(error.code, error.reason, error.message, metadata=error.metadata)
     if response.HasField("error"):
         raise errorclasses.restore(
-            CallError.from_proto(error), response.error_class, execution.warn
+            CallError.from_proto(error), response.error_class, execution.warn, is_foreign
         )
     return response
 

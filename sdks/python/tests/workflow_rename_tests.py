@@ -1,0 +1,237 @@
+"""A deploy that renames a field or an error class gets a warning, and unchanged code gets none."""
+
+from __future__ import annotations
+
+import gc
+import importlib
+import os
+import subprocess
+import sys
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from callboard import CallError, RetryPolicy, Signal, Workflow, errorchanges, workflow
+from callboard.testing import TestNode
+from callboard.workflowdef import WorkflowDef
+from real_node import binary
+
+
+@pytest.fixture(autouse=True)
+def node_binary(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("CALLBOARD", str(binary()))
+
+
+async def _warnings(run: Any) -> str:
+    warnings = (await run.status()).get("warnings", [])
+    return "\n".join(f"{one['reason']}: {one['message']}" for one in warnings)
+
+
+@dataclass
+class Charge:
+    charge_id: str
+    note: str = ""
+
+
+@dataclass
+class Renamed:
+    id: str = ""
+    note: str = ""
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "subject"),
+    [
+        ((Charge, Charge), (Renamed, Charge), "the input"),
+        ((Renamed, Charge), (Renamed, Renamed), "the signal 'charged'"),
+        ((Renamed, Renamed), (Renamed, Renamed), None),
+    ],
+)
+async def a_renamed_field_of_an_input_or_a_signal_is_reported_only_after_a_deploy(
+    first: tuple[type, type], second: tuple[type, type], subject: str | None
+) -> None:
+    def typed(input_type: type, signal_type: type) -> Any:
+        async def flow(wf: Workflow, _: Any) -> None:
+            await wf.scope("first").signal(Signal("charged", signal_type))
+            await wf.signal("go")
+
+        flow.__annotations__["_"] = input_type
+        return workflow(flow)
+
+    # A field that was always ignored must not hide the renamed one.
+    charge = {"trace": "secret", "charge_id": "secret"}
+    async with TestNode(typed(*first)) as node:
+        run = WorkflowDef[Any, None]("flow").ref(node.client, "r")
+        await run.start(charge)
+        await run.signal("charged", charge)
+        await node.settle()
+        await node.deploy(typed(*second))
+        await run.signal("go")
+        await run.result()
+        warnings = await _warnings(run)
+    expected = f"FIELD_NOT_RESTORED: {subject} has the field 'charge_id'" if subject else ""
+    assert warnings.partition(",")[0] == expected
+    assert "secret" not in warnings
+
+
+IGNORING = """
+from pydantic import BaseModel, Field
+from callboard.codec import JsonCodec, any_payload
+from callboard.sortedsets import with_stable_order
+from callboard.stepvalues import describe_ignored
+
+class Tag(BaseModel, frozen=True):
+    name: str = Field(validation_alias="label")
+
+class Order(BaseModel):
+    tags: set[Tag]
+    note: str = ""
+
+codec = JsonCodec(Order)
+payload = any_payload({"a": 1, "b": 2, "tags": [{"label": "x"}, {"label": "y"}]})
+print(describe_ignored(codec, payload, with_stable_order(codec.decode(payload)), "the input"))
+"""
+
+
+def the_ignored_fields_are_the_same_in_every_process() -> None:
+    command = [sys.executable, "-c", IGNORING]
+    environments = [os.environ | {"PYTHONHASHSEED": str(seed)} for seed in range(3)]
+    [output] = {subprocess.check_output(command, env=one, text=True) for one in environments}
+    assert "'a'" in output and "'b'" in output
+
+
+def _error(name: str = "Bounced", *fields: str) -> str:
+    """Returns a module whose error class is also called `Error`. Its fields have defaults."""
+    defaults = "".join(f"    {field} = 0\n" for field in fields)
+    values = "".join(f"        self.{field} = 3\n" for field in fields)
+    init = f"    def __init__(self):\n        super().__init__()\n{values}"
+    return f"class {name}(Exception):\n{defaults}{init}Error = {name}\n"
+
+
+Install = Callable[[dict[str, str]], None]
+
+
+@pytest.fixture
+def install(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Install]:
+    """Replaces the modules of the package `shop`, and imports it as a new process would."""
+    monkeypatch.syspath_prepend(tmp_path)
+    monkeypatch.setattr(sys, "dont_write_bytecode", True)
+    monkeypatch.setattr(errorchanges, "_startup_packages", set())
+    (package := tmp_path / "shop").mkdir()
+
+    def unload() -> None:
+        for name in [name for name in sys.modules if name.partition(".")[0] == "shop"]:
+            del sys.modules[name]
+        gc.collect()
+        # Caches and logs keep the old classes alive, where a search by name would find them.
+        for kind in Exception.__subclasses__():
+            if kind.__module__.partition(".")[0] == "shop":
+                kind.__qualname__ = "Unloaded"
+
+    def replace(modules: dict[str, str]) -> None:
+        unload()
+        for file in package.iterdir():
+            file.unlink()
+        for name, source in modules.items():
+            (package / f"{name}.py").write_text(source)
+        importlib.invalidate_caches()
+        importlib.import_module("shop")
+
+    yield replace
+    unload()
+
+
+def _shop(source: str, module: str = "errors") -> dict[str, str]:
+    return {"__init__": f"from .{module} import Error\nmake = Error", module: source}
+
+
+def _charge(as_cause: bool) -> None:
+    error = sys.modules["shop"].make()
+    if as_cause:
+        raise RuntimeError("failed") from error
+    raise error
+
+
+@workflow
+async def charge(wf: Workflow, _: None) -> None:
+    await wf.step("charge", _charge, False, retry=RetryPolicy(attempts=1))
+
+
+@workflow
+async def relay(wf: Workflow, _: None) -> None:
+    await wf.child("charge", WorkflowDef("charge"))
+
+
+@workflow
+async def pay(wf: Workflow, form: str) -> bool:
+    """Returns whether the handler has recognised the error."""
+    children = {"child": charge, "foreign": WorkflowDef("charge"), "relayed": relay}
+    try:
+        if form in children:
+            await wf.child("charge", children[form])
+        else:
+            await wf.step("charge", _charge, form == "cause", retry=RetryPolicy(attempts=1))
+    except CallError as error:
+        is_caught = isinstance(error.__cause__ or error, getattr(sys.modules["shop"], "Error", ()))
+    await wf.signal("go")
+    return is_caught
+
+
+BOUNCED = _shop(_error("Bounced", "cents"))
+REJECTED = _shop(_error("Rejected", "cents"))
+LAZY = {
+    "__init__": "def make():\n    from .lazy import Error\n    return Error()",
+    "lazy": _error(),
+}
+LOCAL = {"__init__": "def make():\n    class Local(Exception): ...\n    return Local()"}
+DYNAMIC = {"__init__": "def make():\n    return type('Dynamic', (Exception,), {})()"}
+NAMESAKE = {"__init__": "from . import other\n" + BOUNCED["__init__"], "other": _error()}
+MOVED = _shop(_error("Bounced", "cents"), "cards")
+AMBIGUOUS = MOVED | {"__init__": "from . import other\n" + MOVED["__init__"], "other": _error()}
+SETTER = "Bounced.cents = property(None, lambda self, it: setattr(self, 'amount', it))"
+CLASS = "class shop.errors:Bounced, which no longer exists"
+FIELD = "field 'cents', which its class no longer has, and lacks the field 'amount'"
+
+#: The form, the modules before and after the deploy, whether the handler matches, and the warning.
+DEPLOYS = {
+    "renamed": ("step", BOUNCED, REJECTED, False, CLASS),
+    "renamed cause": ("cause", BOUNCED, REJECTED, False, CLASS),
+    "renamed in a child": ("child", BOUNCED, REJECTED, False, CLASS),
+    "renamed and moved": ("step", BOUNCED, _shop(_error("Rejected"), "cards"), False, CLASS),
+    "renamed beside a namesake": ("step", BOUNCED | NAMESAKE, REJECTED | NAMESAKE, False, CLASS),
+    "alias": ("step", BOUNCED, _shop(_error("Rejected") + "Bounced = Rejected"), True, ""),
+    "moved": ("step", BOUNCED, MOVED, True, ""),
+    "moved beside a namesake": ("step", BOUNCED, AMBIGUOUS, False, CLASS),
+    "renamed field": ("step", BOUNCED, _shop(_error("Bounced", "amount")), True, FIELD),
+    "field of a cause": ("cause", BOUNCED, _shop(_error("Bounced", "amount")), True, FIELD),
+    "setter": ("step", BOUNCED, _shop(_error("Bounced", "amount") + SETTER), True, ""),
+    "added field": ("step", BOUNCED, _shop(_error("Bounced", "cents", "note")), True, ""),
+    "removed field": ("step", BOUNCED, _shop(_error()), True, ""),
+    "unchanged": ("step", BOUNCED, BOUNCED, True, ""),
+    "lazy": ("step", LAZY, LAZY, False, ""),
+    "local": ("step", LOCAL, LOCAL, False, ""),
+    "dynamic": ("step", DYNAMIC, DYNAMIC, False, ""),
+    "another application": ("foreign", BOUNCED, REJECTED, False, ""),
+    "another application behind a child": ("relayed", BOUNCED, REJECTED, False, ""),
+}
+
+
+@pytest.mark.parametrize("deploy", DEPLOYS)
+async def a_renamed_class_or_field_of_an_error_is_reported(deploy: str, install: Install) -> None:
+    form, before, after, is_caught, expected = DEPLOYS[deploy]
+    install(before)
+    async with TestNode(pay, charge, relay) as node:
+        run = pay.ref(node.client, "r")
+        await run.start(form)
+        await node.settle()
+        await node.deploy()
+        install(after)
+        await node.deploy(pay)
+        await run.signal("go")
+        assert await run.result() == is_caught
+        warnings = await _warnings(run)
+    assert warnings.partition(":")[0] == ("ERROR_NOT_RESTORED" if expected else "")
+    assert expected in warnings
