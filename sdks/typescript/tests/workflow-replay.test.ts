@@ -268,6 +268,24 @@ for (const [name, lose] of Object.entries(ACTIVE_LOSERS)) {
   });
 }
 
+const RESTARTING_LOSERS: Record<string, Body> = {
+  "has lost against a sleep": (wf) => Promise.race([wf.signal("stop"), wf.sleep("nap", 1)]),
+  ...ACTIVE_LOSERS,
+};
+for (const [name, lose] of Object.entries(RESTARTING_LOSERS)) {
+  test(`a wait that ${name} leaves a signal to the round after a restart, or is reported`, async () => {
+    let finish = (): void => {};
+    const signalled = new Promise<void>((resolve) => (finish = resolve));
+    const next = bodies.push(async (wf) => (await wf.signal("stop", { timeout: 0 })) !== undefined) - 1;
+    const run = await start((wf) => lose(wf).then(() => wf.step("slow", () => signalled)).then(() => wf.restart(next)));
+    await run.waitsFor("slow");
+    await run.signal("stop");
+    finish();
+    const hasReceived = await run.result();
+    assert.deepEqual(await run.warnings(), hasReceived ? [] : ["OVERLAPPING_WAITS"]);
+  });
+}
+
 test("a poll of a paused wait is reported", async () => {
   const run = await start(async (wf) => {
     const stop = wf.signal("stop");

@@ -10,6 +10,7 @@ import { CallErrorSchema } from "../gen/callboard/type/v1/type_pb.js";
 import { readJson } from "../json/read.js";
 import { writeJson } from "../json/write.js";
 import { currentOrigin } from "../turn/unawaited-errors.js";
+import { countUses, ErrorChanges } from "./error-changes.js";
 import type { Stored, StoredObject } from "./error-fields.js";
 import { classNames, ERROR_CLASS_BYTES_MAX, ErrorWriter, STANDARD_FIELDS } from "./error-fields.js";
 import { untag } from "./tagged.js";
@@ -24,6 +25,8 @@ interface Received {
   readonly stored: StoredObject;
   /** An error of the standard class. */
   readonly plain: object;
+  /** Set if a deploy has removed a use of the error from the workflow function. */
+  readonly changes: ErrorChanges | undefined;
   /** The kind of class that `instanceof` has matched. */
   matched?: "own" | "standard";
 }
@@ -36,20 +39,25 @@ export function wireErrorOf(error: object): CallError | undefined {
   return received.get(error)?.wire;
 }
 
-/** Returns the `error_class` of a thrown value. */
-export function describeError(thrown: unknown): string {
+/** Returns the `error_class` of a thrown value. For a step's error, `source` is the code of the workflow function. */
+export function describeError(thrown: unknown, source?: string): string {
   if (typeof thrown !== "object" || thrown === null) {
     return "";
   }
   const stored = received.get(thrown)?.stored ?? new ErrorWriter(storeError).error(thrown);
-  const text = stored.js?.length || stored.fields.length || stored.missing.length ? (writeJson(stored, "error") as string) : "";
-  return Buffer.byteLength(text) > ERROR_CLASS_BYTES_MAX ? "" : text;
+  if (!stored.js?.length && !stored.fields.length && !stored.missing.length) {
+    return "";
+  }
+  const uses = source === undefined ? undefined : countUses(stored, source);
+  const texts = [{ ...stored, uses }, stored].map((form) => writeJson(form, "error") as string);
+  return texts.find((text) => Buffer.byteLength(text) <= ERROR_CLASS_BYTES_MAX) ?? "";
 }
 
-/** Creates the error of an operation. */
-export function restoreError(wire: CallError, description: string): Error {
+/** Creates the error of an operation. `source` is as in `describeError`. */
+export function restoreError(wire: CallError, description: string, source?: string): Error {
   try {
-    return createError(wire, { ...(readJson(description) as StoredObject), hidesOwn: true });
+    const { uses, ...stored } = readJson(description) as StoredObject;
+    return createError(wire, { ...stored, hidesOwn: true }, ErrorChanges.find(uses, source));
   } catch {
     // There is no class, or it is that of a child in another language.
     return createError(wire, NO_CLASS);
@@ -65,16 +73,16 @@ export function storeError(error: Error, writer: ErrorWriter = new ErrorWriter(s
 }
 
 /** The inverse of `storeError`, also for the fields of an error. */
-export function restore(stored: Stored): unknown {
+export function restore(stored: Stored, changes?: ErrorChanges): unknown {
   if ("value" in stored) return untag(stored.value);
-  if ("items" in stored) return stored.items.map(restore);
-  if (stored.js === undefined) return addFields({}, stored.fields, stored.missing);
-  return createError(stored.wire === undefined ? undefined : fromBinary(CallErrorSchema, Buffer.from(stored.wire, "base64")), stored);
+  if ("items" in stored) return stored.items.map((item) => restore(item, changes));
+  if (stored.js === undefined) return addFields({}, stored.fields, stored.missing, changes);
+  return createError(stored.wire === undefined ? undefined : fromBinary(CallErrorSchema, Buffer.from(stored.wire, "base64")), stored, changes);
 }
 
-function createError(wire: CallError | undefined, stored: StoredObject): Error {
+function createError(wire: CallError | undefined, stored: StoredObject, changes?: ErrorChanges): Error {
   const error = wire === undefined ? new Error() : errorFromWire(wire);
-  const entry: Received = { wire, stored, plain: Object.create(Object.getPrototypeOf(error)) };
+  const entry: Received = { wire, stored, changes, plain: Object.create(Object.getPrototypeOf(error)) };
   received.set(error, entry);
   for (const base of stored.js?.length || stored.fields.length ? [Error, DOMException] : []) {
     if (!Object.hasOwn(base, Symbol.hasInstance)) {
@@ -91,7 +99,7 @@ function createError(wire: CallError | undefined, stored: StoredObject): Error {
   }
   // The operation's message contains the exception's, so only the other fields can mislead.
   hidden.forEach(([name]) => name === "message" || warnOnRead(error, name, entry));
-  return addFields(error, stored.fields.filter((field) => !hidden.includes(field)), stored.missing);
+  return addFields(error, stored.fields.filter((field) => !hidden.includes(field)), stored.missing, changes);
 }
 
 /** Reports a read of the operation's field by a handler that has tested for no class, and so may mean the exception's. */
@@ -107,10 +115,10 @@ function warnOnRead(error: Error, name: string, entry: Received): void {
   Object.defineProperty(error, name, { get, set: (next) => void (value = next) });
 }
 
-function addFields<T extends object>(owner: T, fields: StoredObject["fields"], missing: readonly string[]): T {
+function addFields<T extends object>(owner: T, fields: StoredObject["fields"], missing: readonly string[], changes?: ErrorChanges): T {
   const define = (name: string, value: unknown): void =>
     void Object.defineProperty(owner, name, { value, enumerable: !(received.has(owner) && HIDDEN_FIELDS.has(name)), writable: true, configurable: true });
-  fields.forEach(([name, field]) => define(name, restore(field)));
+  fields.forEach(([name, field]) => define(name, restore(field, changes)));
   // `JSON.stringify` and `await` look for these two methods in every object.
   for (const name of missing.filter((name) => !(name in owner) && name !== "toJSON" && name !== "then")) {
     Object.defineProperty(owner, name, { get: () => warnOfMissing(name), set: (value) => define(name, value), configurable: true });
@@ -139,11 +147,13 @@ function hasInstance(this: { prototype: object }, value: any): boolean {
   const { js, fields, missing } = entry.stored;
   const [className] = classNames(this.prototype);
   if (className === undefined || !js?.includes(className)) {
+    entry.changes?.checkClass(value, entry.stored);
     return false;
   }
   entry.matched = "own";
   // A getter of the class may be able to compute a missing field.
   missing.filter((name) => name in this.prototype && Object.getOwnPropertyDescriptor(value, name)?.get).forEach((name) => delete value[name]);
   addFields(Object.setPrototypeOf(value, this.prototype), fields.filter(([name]) => OPERATION_FIELDS.has(name)), []);
+  entry.changes?.checkFields(value, entry.stored);
   return true;
 }

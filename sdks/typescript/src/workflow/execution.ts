@@ -233,7 +233,7 @@ export class WorkflowExecution implements BranchObserver {
           const compensate = this.#names.get(response.value.of) as Compensation;
           compensate(response.value).then(() => this.request(operation, request, listener, reject), reject);
         } else if (response.case === "error") {
-          reject(restoreError(response.value, frame.errorClass));
+          reject(restoreError(response.value, frame.errorClass, request.case === "child" ? undefined : String(this.def.run)));
         } else {
           listener(frame);
         }
