@@ -139,7 +139,7 @@ func (x *execution) reportEnd(value *Payload, cause error) (*hostv1.TurnResult, 
 		finish.Outcome = &hostv1.WorkflowFinish_Exception{Exception: failure}
 		if declared, _ := errors.AsType[*Error](cause); declared != nil {
 			finish.Outcome = &hostv1.WorkflowFinish_Failure{Failure: failure}
-			finish.ErrorClass = errorchain.Encode[*Error](cause, x.turn.Self().Type)
+			finish.ErrorClass = errorchain.Encode[*Error](cause)
 		}
 		finish.StackTrace = stack
 		result.Outcome = &hostv1.TurnResult_Error{Error: failure}
@@ -155,9 +155,10 @@ func (x *execution) errorOf(response *hostv1.WorkflowResponse) error {
 		return nil
 	}
 	failure.cause = errorchain.Decode(response.ErrorClass, errorchain.Owner{
-		Outer: failure, Unrelated: ErrSuspended, Workflows: x.turn.executor.registry.workflows,
-		Restored: func(own error) { x.restored.Store(&own, failure) },
-		Warn:     func(message string) { x.warn(branches.ErrorNotRestored, message) },
+		Outer: failure, Unrelated: ErrSuspended,
+		Restored:  func(own error) { x.restored.Store(&own, failure) },
+		Warn:      func(message string) { x.warn(branches.ErrorNotRestored, message) },
+		Unmatched: func(message string) { x.warn(branches.ErrorUnmatched, message) },
 	})
 	return failure
 }

@@ -161,10 +161,10 @@ func (q *requestTable) Settled() {
 // Pending returns the number of operations that the function waits for.
 func (q *requestTable) Pending() int { return len(q.awaited) }
 
-// Notice sends one warning for each reason. It sends each ignored field, which the node compares with the first execution.
+// Notice sends one warning for each reason. It sends each notice that the node compares with the first execution.
 func (q *requestTable) Notice(reason, message string, blocks bool) {
 	key := reason
-	if reason == branches.FieldIgnored {
+	if reason == branches.FieldIgnored || reason == branches.ErrorUnmatched {
 		key = message
 	}
 	if q.turn.hasUpdates() && (blocks || !q.noticed[key]) {

@@ -1,11 +1,11 @@
 package callboard_test
 
 import (
-	"bufio"
 	"errors"
 	"fmt"
+	"io"
+	"net/url"
 	"os/exec"
-	"path/filepath"
 	"testing"
 	"time"
 
@@ -26,14 +26,10 @@ func (renamedError) Error() string { return "declined" }
 
 func finds[T error](err error) any { return errors.As(err, new(T)) }
 
-// paying returns a workflow that inspects the error of a step or a child, and then waits for a deploy.
+// paying returns a workflow that inspects the error of a step, and then waits for a deploy.
 func paying(failure error, inspect func(id string, err error) any) callboard.AnyType {
-	return pay.Define(func(wf *workflow, source string) (_ string, err error) {
-		if source == "child" {
-			_, err = callboard.NewWorkflow[string, string]("Charge").Child("", "").Call(wf, "charge")
-		} else {
-			_, err = callboard.StepWith(wf, "charge", singleAttempt, func(*stepContext) (string, error) { return "", failure })
-		}
+	return pay.Define(func(wf *workflow, source string) (string, error) {
+		_, err := callboard.StepWith(wf, "charge", singleAttempt, func(*stepContext) (string, error) { return "", failure })
 		return fmt.Sprint(inspect(source, err)), wf.Sleep("deploy", time.Hour)
 	})
 }
@@ -59,51 +55,26 @@ func startPayment(t *testing.T, node *callboardtest.Node, id string) {
 	node.Settle()
 }
 
-// runPrevious starts the runs on the host in testdata/previous, and stops that host.
-func runPrevious(t *testing.T, program string, ids ...string) *callboardtest.Node {
-	node := callboardtest.Start(t)
-	host := exec.CommandContext(t.Context(), program, node.Config.Server)
-	host.Stderr = t.Output()
-	input, err := host.StdinPipe()
-	ok(t, err)
-	output, err := host.StdoutPipe()
-	ok(t, err)
-	ok(t, host.Start())
-	_, err = bufio.NewReader(output).ReadString('\n')
-	ok(t, err)
-	for _, id := range ids {
-		startPayment(t, node, id)
-	}
-	ok(t, input.Close())
-	ok(t, host.Wait())
-	return node
-}
-
 func TestARenamedOrMovedErrorTypeWarns(t *testing.T) {
-	program := filepath.Join(t.TempDir(), "previous")
-	if output, err := exec.Command("go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", program, "./testdata/previous").CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, output)
-	}
 	type declined struct{ refusal }
-	checks := map[string]func(error) any{
-		"renamed": finds[renamedError], "moved": finds[declined], "child": finds[renamedError], "unrelated": finds[apiError],
-		"sentinel": func(err error) any { return errors.Is(err, renamedError{}) },
+	type check = func(error) any
+	is := func(target error) check { return func(err error) any { return errors.Is(err, target) } }
+	for name, deploy := range map[string]struct {
+		failure       error
+		before, after check
+		warning       string
+	}{
+		"renamed":   {declined{}, finds[declined], finds[renamedError], "a stored error has the type callboard.invalid/callboard_test.declined"},
+		"sentinel":  {declined{}, is(declined{}), is(renamedError{}), "a stored error has the type callboard.invalid/callboard_test.declined"},
+		"moved":     {&exec.Error{Name: "pay", Err: io.EOF}, finds[*exec.Error], finds[*url.Error], "a stored error has the type *os/exec.Error"},
+		"unrelated": {declined{}, finds[declined], finds[*url.Error], ""},
+	} {
+		node := callboardtest.Start(t, paying(deploy.failure, func(_ string, err error) any { return deploy.before(err) }))
+		startPayment(t, node, name)
+		node.Deploy(paying(nil, func(_ string, err error) any { return deploy.after(err) }))
+		node.Advance(time.Hour)
+		expectPayment(t, node, name, "false", deploy.warning)
 	}
-	deployed := paying(nil, func(id string, err error) any { return checks[id](err) })
-
-	node := runPrevious(t, program, "renamed", "moved", "sentinel", "child", "unrelated")
-	node.Deploy(deployed, callboard.NewWorkflow[string, string]("Charge").Define(func(*workflow, string) (string, error) { return "", nil }))
-	node.Advance(time.Hour)
-	for _, id := range []string{"renamed", "moved", "sentinel", "child"} {
-		expectPayment(t, node, id, "false", "a stored error has the type main.declined, which this program no longer has")
-	}
-	expectPayment(t, node, "unrelated", "false", "")
-
-	// A host without the child's workflow belongs to another application.
-	node = runPrevious(t, program, "child")
-	node.Deploy(deployed)
-	node.Advance(time.Hour)
-	expectPayment(t, node, "child", "false", "")
 }
 
 func TestAskingForASimilarErrorTypeDoesNotWarn(t *testing.T) {

@@ -61,8 +61,7 @@ func (a *stepAttempt) run() {
 			}
 			failure, stack := describeFailure(err)
 			span.SetStatus(codes.Error, failure.Message)
-			class := errorchain.Encode[*Error](err, x.turn.Self().Type)
-			report = &hostv1.StepReport{Outcome: &hostv1.StepReport_Error{Error: failure}, StackTrace: stack, ErrorClass: class}
+			report = &hostv1.StepReport{Outcome: &hostv1.StepReport_Error{Error: failure}, StackTrace: stack, ErrorClass: errorchain.Encode[*Error](err)}
 		}
 		span.End()
 		a.updates.End(report)

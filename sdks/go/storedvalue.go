@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -110,14 +111,18 @@ func restore[T any](x *execution, kind valueKind, name string, payload *Payload)
 	return value, err
 }
 
-// checkFields reports a field that a deploy may have renamed. The senders of inputs and signals often add fields, so
+// renamedFieldsMax limits the notices about one value.
+const renamedFieldsMax = 32
+
+// checkFields reports each field that a deploy may have renamed. The senders of inputs and signals often add fields, so
 // those have the reason FieldIgnored, for which the node warns only if the first execution did not send the same message.
 func checkFields[T any](x *execution, reason, subject string, payload *Payload) {
 	_, isMessage := any(*new(T)).(proto.Message) // its JSON names are not those of its struct
 	if isMessage || mediaType(payload) != mediaJSON {
 		return
 	}
-	if field := exactjson.RenamedField(reflect.TypeFor[T](), payload.Data); field != "" {
+	fields := slices.Compact(slices.Sorted(slices.Values(exactjson.RenamedFields(reflect.TypeFor[T](), payload.Data))))
+	for _, field := range fields[:min(len(fields), renamedFieldsMax)] {
 		x.warn(reason, fmt.Sprintf("%s has the field %q, which its type no longer reads, and lacks another field; if you have "+
 			"renamed the field, read the old name too", subject, field))
 	}

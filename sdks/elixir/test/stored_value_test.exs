@@ -99,12 +99,12 @@ defmodule Callboard.StoredValueTest do
     loose = %{"trace" => 1}
 
     for {input, signal, expected} <- [
-          {%{"off" => 30}, loose, [~s(the input has the field "off")]},
+          {%{"agent" => 1, "off" => 30}, loose, [~s(the input has the field "off")]},
           {loose, %{"off" => 30}, [~s(the signal "fare" has the field "off")]},
           {loose, loose, []}
         ] do
       run = {Typed, "run-#{System.unique_integer([:positive])}"}
-      define(@fare, off: 0)
+      define(@fare, off: 0, note: "")
       {:ok, _started} = Run.signal_with_start(run, :fare, signal, input)
       Test.advance(kit, 0)
       define(@fare, discount: 0)

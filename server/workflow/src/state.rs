@@ -180,9 +180,9 @@ pub struct RunState {
     /// How often in a row the function has restarted after the run's cancellation, without receiving a signal.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) cancelled_restarts: u32,
-    /// The fingerprints of the notices about fields that the input or a signal had when the function first received it.
+    /// The fingerprints of the conditional notices that hosts have sent outside a replay.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub(crate) ignored_fields: Vec<String>,
+    pub(crate) expected_notices: Vec<String>,
     /// What a retry of the failed run would do. Format 1 lacks it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) repair: Option<Box<Repair>>,

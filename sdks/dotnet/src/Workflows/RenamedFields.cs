@@ -2,18 +2,18 @@ using System.Text.Json.Serialization.Metadata;
 
 namespace Callboard;
 
-/// <summary>Finds a field of a stored value that a deploy has probably renamed.</summary>
+/// <summary>Finds the fields of a stored value that a deploy has probably renamed.</summary>
 internal static class RenamedFields
 {
     /// <summary>Limits the cost for a long list or map.</summary>
     private const int ElementsMax = 100;
 
-    /// <summary>Returns a field with a value that the type does not read, if its object also lacks a field of the type.</summary>
-    public static string? Find(JsonElement stored, Type type)
+    /// <summary>Returns each field with a value that the type does not read, if its object also lacks a field of the type.</summary>
+    public static IEnumerable<string> Find(JsonElement stored, Type type)
     {
         if (stored.ValueKind is not (JsonValueKind.Object or JsonValueKind.Array))
         {
-            return null;
+            return [];
         }
         var contract = JsonCodec.Options.GetTypeInfo(Nullable.GetUnderlyingType(type) ?? type);
         return (contract.Kind, stored.ValueKind) switch
@@ -21,14 +21,14 @@ internal static class RenamedFields
             (JsonTypeInfoKind.Enumerable, JsonValueKind.Array) => FindInElements(stored.EnumerateArray(), contract),
             (JsonTypeInfoKind.Dictionary, JsonValueKind.Object) => FindInElements(stored.EnumerateObject().Select(it => it.Value), contract),
             (JsonTypeInfoKind.Object, JsonValueKind.Object) => FindInObject(stored, contract),
-            _ => null,
+            _ => [],
         };
     }
 
-    private static string? FindInElements(IEnumerable<JsonElement> elements, JsonTypeInfo contract) =>
-        elements.Take(ElementsMax).Select(it => Find(it, contract.ElementType!)).FirstOrDefault(it => it is not null);
+    private static IEnumerable<string> FindInElements(IEnumerable<JsonElement> elements, JsonTypeInfo contract) =>
+        elements.Take(ElementsMax).SelectMany(it => Find(it, contract.ElementType!));
 
-    private static string? FindInObject(JsonElement stored, JsonTypeInfo contract)
+    private static List<string> FindInObject(JsonElement stored, JsonTypeInfo contract)
     {
         var tagName = contract.PolymorphismOptions?.TypeDiscriminatorPropertyName;
         if (tagName is not null)
@@ -37,11 +37,12 @@ internal static class RenamedFields
             var tag = stored.TryGetProperty(tagName, out var json) ? json.ToString() : null;
             if (tag is null || contract.PolymorphismOptions!.DerivedTypes.FirstOrDefault(it => $"{it.TypeDiscriminator}" == tag).DerivedType is not { } derived)
             {
-                return null;
+                return [];
             }
             contract = JsonCodec.Options.GetTypeInfo(derived);
         }
         var lacksField = false;
+        List<string> found = [];
         foreach (var property in contract.Properties.Where(it => it.Set is not null || it.AssociatedParameter is not null))
         {
             if (!stored.TryGetProperty(property.Name, out var value))
@@ -49,14 +50,18 @@ internal static class RenamedFields
                 // The earlier code may have had a property that the encoder can omit.
                 lacksField |= property is { Get: not null, ShouldSerialize: null };
             }
-            else if (property.CustomConverter is null && Find(value, property.PropertyType) is { } inner)
+            else if (property.CustomConverter is null)
             {
-                return inner;
+                found.AddRange(Find(value, property.PropertyType));
             }
         }
-        return !lacksField || contract.Properties.Any(it => it.IsExtensionData) ? null : stored.EnumerateObject()
-            .Where(field => field.Name != tagName && !IsEmpty(field.Value) && !contract.Properties.Any(it => it.Name == field.Name))
-            .Select(field => field.Name).FirstOrDefault();
+        if (lacksField && !contract.Properties.Any(it => it.IsExtensionData))
+        {
+            found.AddRange(stored.EnumerateObject()
+                .Where(field => field.Name != tagName && !IsEmpty(field.Value) && !contract.Properties.Any(it => it.Name == field.Name))
+                .Select(field => field.Name));
+        }
+        return found;
     }
 
     private static bool IsEmpty(JsonElement value) => value.GetRawText() is "null" or "false" or "0" or "\"\"" or "[]" or "{}";

@@ -3,6 +3,9 @@ namespace Callboard;
 /// <summary>The operations of a run. Each needs a name that is unique within the run.</summary>
 public sealed class WorkflowContext
 {
+    /// <summary>Limits the notices about one value, each of which is an HTTP request.</summary>
+    private const int IgnoredFieldsMax = 32;
+
     // The awaits in this class stay on the execution's scheduler, which keeps parallel branches in the node's order.
     private readonly Execution _execution;
     private readonly bool _isShielded;
@@ -149,7 +152,7 @@ public sealed class WorkflowContext
     /// <summary>Reports a field of an input or a signal that may have been renamed, or for which its class has generated a value.</summary>
     internal T CheckFields<T>(string subject, JsonElement sent, T value)
     {
-        if (RenamedFields.Find(sent, typeof(T)) is { } ignored)
+        foreach (var ignored in RenamedFields.Find(sent, typeof(T)).Take(IgnoredFieldsMax))
         {
             _execution.Requests.Guard.OnIgnoredField(subject, ignored);
         }
@@ -184,7 +187,7 @@ public sealed class WorkflowContext
             guard.OnUnreadableValue(kind switch { "call" => $"reply of the call {name}", "child" => $"result of the child {name}", _ => $"signal {name}" });
             throw;
         }
-        if (kind != "signal" && RenamedFields.Find(stored, typeof(T)) is { } field)
+        if (kind != "signal" && RenamedFields.Find(stored, typeof(T)).FirstOrDefault() is { } field)
         {
             guard.OnRenamedField(name, field);
         }

@@ -18,6 +18,7 @@ const (
 	FieldIgnored      = "FIELD_IGNORED"
 	FieldNotRestored  = "FIELD_NOT_RESTORED"
 	ValueNotRestored  = "VALUE_NOT_RESTORED"
+	ErrorUnmatched    = "ERROR_UNMATCHED"
 	ErrorNotRestored  = "ERROR_NOT_RESTORED"
 )
 

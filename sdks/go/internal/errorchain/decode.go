@@ -23,9 +23,9 @@ type matcher interface{ Is(error) bool }
 type Owner struct {
 	Outer     error        // the operation's error
 	Unrelated error        // a target that no stored error matches
-	Workflows []string     // the workflows of this host
 	Restored  func(error)  // receives each error that errors.As constructs
 	Warn      func(string) // is called when the original error might have given another answer
+	Unmatched func(string) // is called for a mismatch that matters only if the first execution did not have it
 }
 
 type tree struct {
@@ -108,7 +108,7 @@ func (s stored) Is(target error) bool {
 	if unknown != "" {
 		s.tree.Warn(fmt.Sprintf("errors.Is cannot call the method Is of the stored %s; extract that type with errors.As first", unknown))
 	}
-	s.checkRenamedType(func(l link) bool { return l.Text == textOf(target) })
+	s.checkRenamedType(reflect.TypeOf(target), func(l link) bool { return l.Text == textOf(target) })
 	return false
 }
 
@@ -127,7 +127,7 @@ func (s stored) As(target any) bool {
 			s.tree.Warn(fmt.Sprintf("errors.As cannot construct the stored %s for the interface %v; ask for its concrete type", inner.link().Type, result.Type()))
 		}
 	}
-	s.checkRenamedType(func(l link) bool { return l.resembles(result.Type()) })
+	s.checkRenamedType(result.Type(), func(l link) bool { return l.resembles(result.Type()) })
 	return false
 }
 

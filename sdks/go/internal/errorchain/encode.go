@@ -20,15 +20,14 @@ var errorType = reflect.TypeFor[error]()
 
 // encoder numbers the errors of a tree, breadth first.
 type encoder struct {
-	workflow string
-	outer    error
-	errors   []error
+	outer  error
+	errors []error
 }
 
 // Encode describes the errors in err's tree. The first one of the type Outer is stored elsewhere. It omits the fields that
 // JSON cannot hold, and the errors that exceed the size limit. It redacts credentials.
-func Encode[Outer error](err error, workflow string) string {
-	e := encoder{workflow: workflow, errors: []error{err}}
+func Encode[Outer error](err error) string {
+	e := encoder{errors: []error{err}}
 	if outer, found := errors.AsType[Outer](err); found {
 		e.outer = outer
 	}
@@ -73,7 +72,6 @@ func (e *encoder) describe(err error) (l link) {
 	l = link{Type: typeName(reflect.TypeOf(err)), Text: textOf(err), IsOuter: err == e.outer}
 	l.Wraps = e.refer(unwrap(err)...)
 	if !l.IsOuter && !l.isFrom("errors", "fmt") { // errors.As cannot ask for the types of these packages
-		l.Workflow, l.Listed = e.workflow, isListed(l.Type)
 		e.addFields(&l, err)
 		addAnswers(&l, err)
 	}

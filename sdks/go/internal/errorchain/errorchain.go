@@ -33,10 +33,7 @@ type link struct {
 	Wraps   []int    `json:"wraps,omitempty"`
 	Methods []string `json:"methods,omitempty"`
 
-	Workflow string   `json:"workflow,omitempty"` // whose host has stored the error
-	Listed   bool     `json:"listed,omitempty"`   // programTypes had the type on that host
-	Zero     []string `json:"zero,omitempty"`     // the fields without a value
-
+	Zero       []string                   `json:"zero,omitempty"` // the fields without a value
 	Fields     map[string]json.RawMessage `json:"fields,omitempty"`
 	Causes     map[string][]int           `json:"causes,omitempty"`  // the fields that are errors or slices of errors
 	Changed    []string                   `json:"changed,omitempty"` // the fields that have lost data or types

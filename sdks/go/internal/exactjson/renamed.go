@@ -14,49 +14,48 @@ const inspectedElementsMax = 100
 
 var typesWithStructs sync.Map
 
-// RenamedField returns a field of stored that has a value which t does not read, and whose object also lacks a field of
-// its struct. It returns "" if there is none. A field that the encoder may omit does not count as lacking.
-func RenamedField(t reflect.Type, stored jsontext.Value) string {
+// RenamedFields returns each field of stored that has a value which t does not read, and whose object also lacks a field of
+// its struct. A field that the encoder may omit does not count as lacking.
+func RenamedFields(t reflect.Type, stored jsontext.Value) []string {
 	if !reaches(&typesWithStructs, t, isPlainStruct) || shapeOf(t).custom || shapeOf(t).message || hasUnmarshaler(reflect.New(t).Interface()) {
-		return ""
+		return nil
 	}
 	switch t.Kind() {
 	case reflect.Pointer:
-		return RenamedField(t.Elem(), stored)
+		return RenamedFields(t.Elem(), stored)
 	case reflect.Struct:
 		return renamedInStruct(t, parseObject(stored))
 	}
 	if stored.Kind() != '[' && stored.Kind() != '{' {
-		return ""
+		return nil
 	}
 	parts := children(stored) // the keys of a map are strings, in which nothing is found
+	var names []string
 	for _, part := range parts[:min(len(parts), inspectedElementsMax)] {
-		if name := RenamedField(t.Elem(), part); name != "" {
-			return name
-		}
+		names = append(names, RenamedFields(t.Elem(), part)...)
 	}
-	return ""
+	return names
 }
 
-func renamedInStruct(t reflect.Type, fields object) string {
+func renamedInStruct(t reflect.Type, fields object) (names []string) {
 	members, lacksField := shapeOf(t).members, false
 	for _, m := range members {
 		name, found := fields.find(m.name, members)
 		if !found {
 			lacksField = lacksField || !m.optional
-		} else if inner := RenamedField(m.typ, fields.values[name]); inner != "" {
-			return inner
+		} else {
+			names = append(names, RenamedFields(m.typ, fields.values[name])...)
 		}
 	}
 	if !lacksField || readsAnyName(t) {
-		return ""
+		return names
 	}
 	for _, name := range fields.names {
 		if !isEmpty(fields.values[name]) && !slices.ContainsFunc(members, func(m member) bool { return strings.EqualFold(m.name, name) }) {
-			return name
+			names = append(names, name)
 		}
 	}
-	return ""
+	return names
 }
 
 // readsAnyName reports whether the struct has a field that collects the unknown fields.

@@ -27,7 +27,7 @@ from .unstablefields import find_renamed
 
 #: Larger arguments are sent as a hash.
 ARGUMENT_BYTES_MAX = 4096
-#: The node remembers no more ignored fields of a run than this.
+#: Limits the notices about one value.
 IGNORED_FIELDS_MAX = 32
 #: A value that its declared type cannot restore is stored as `{"$pythonTypes": ..., "value": ...}`.
 #: The first field has a description of `typedvalues`, or an object with `valuedetails`.

@@ -1,5 +1,7 @@
 //! Decodes stored values, and reports the fields that differ from one execution to the next.
 
+use std::collections::BTreeSet;
+
 use callboard_proto::host::v1::{WorkflowResponse, workflow_response::Response};
 
 use super::{execution::Execution, notices};
@@ -8,6 +10,9 @@ use crate::{
     codec::{Decoder, Encoder},
     tree::Tree,
 };
+
+/// Limits the notices about one value.
+const IGNORED_FIELDS_MAX: usize = 32;
 
 /// Returns the value of an operation, which is empty if it has none.
 pub(super) fn payload_of(response: WorkflowResponse) -> Payload {
@@ -33,7 +38,7 @@ impl<T> ResultType<T> {
         if payload.data.contains(&b'{')
             && let Some((stored, current)) =
                 self.encoder.and_then(|it| compare(it, payload, &value))
-            && let Some(field) = find_renamed(&stored, &current)
+            && let Some(field) = find_renamed(&stored, &current).first()
         {
             execution.operations.warn(notices::renamed_field(name, field));
         }
@@ -68,7 +73,7 @@ pub(super) fn decode_received<T>(
 ) -> Result<T> {
     let value = codec.decoder.decode(subject, payload)?;
     let Some((stored, first)) = compare(codec.encoder, payload, &value) else { return Ok(value) };
-    if let Some(field) = find_renamed(&stored, &first) {
+    for field in find_renamed(&stored, &first).into_iter().take(IGNORED_FIELDS_MAX) {
         let named = name.map_or_else(|| subject.to_owned(), |name| format!("{subject} {name:?}"));
         execution.operations.warn(notices::ignored_field(&named, field));
     }
@@ -91,17 +96,18 @@ fn compare<T>(encoder: Encoder<T>, payload: &Payload, value: &T) -> Option<(Tree
     Tree::parse(stored).ok().zip(Tree::parse(&current).ok())
 }
 
-/// Finds a stored field whose value was not read, in an object that also has a new field.
-fn find_renamed<'a>(stored: &'a Tree, current: &Tree) -> Option<&'a str> {
+/// Finds the stored fields whose values were not read, in objects that also have a new field.
+fn find_renamed<'a>(stored: &'a Tree, current: &Tree) -> BTreeSet<&'a str> {
     let added = current.fields().filter(|(name, _)| stored.field(name).is_none());
     let added: Vec<&Tree> = added.map(|(_, value)| value).collect();
-    let in_fields = stored.fields().find_map(|(name, value)| match current.field(name) {
+    let in_fields = stored.fields().flat_map(|(name, value)| match current.field(name) {
         Some(other) => find_renamed(value, other),
         // An alias puts the value into a new field.
-        None => (!value.is_null() && !added.is_empty() && !added.contains(&value)).then_some(name),
+        None if value.is_null() || added.is_empty() || added.contains(&value) => BTreeSet::new(),
+        None => BTreeSet::from([name.as_str()]),
     });
-    let mut items = stored.items().iter().zip(current.items());
-    in_fields.or_else(|| items.find_map(|(item, other)| find_renamed(item, other)))
+    let items = stored.items().iter().zip(current.items());
+    in_fields.chain(items.flat_map(|(item, other)| find_renamed(item, other))).collect()
 }
 
 /// Finds a field that is not stored, and that differs between two decodings.

@@ -116,11 +116,11 @@ async fn a_renamed_field_of_an_input_or_a_signal_is_reported_only_after_a_deploy
         WorkflowType::new(WorkflowRef::json("Flow"), flow::<I, S>)
     }
     let cases = [
-        (typed::<Charge, Charge>(), typed::<Renamed, Charge>(), Some("the input has")),
+        (typed::<Extended, Charge>(), typed::<Renamed, Charge>(), Some("the input has")),
         (typed::<Renamed, Charge>(), typed::<Renamed, Renamed>(), Some(r#"the signal "charged""#)),
         (typed::<Renamed, Renamed>(), typed::<Renamed, Renamed>(), None),
     ];
-    let charge = json!({"charge_id": "c1"});
+    let charge = json!({"agent": "never read", "charge_id": "c1"});
     for (first, second, expected) in cases {
         let mut node = start(host(log()).workflow(first)).await;
         let client = node.client().clone();

@@ -227,7 +227,7 @@ export class Attempt implements StepContext {
     const outcome = { case: "error", value: this.execution.errorOf(error, this.step.name) } as const;
     const trace = isCrash(error) ? stackTrace(error) : "";
     this.#span?.end({ outcome, stackTrace: trace }, error);
-    this.#afterCheckpoint(() => this.#end(outcome, trace, describeError(error, String(this.execution.def.run))));
+    this.#afterCheckpoint(() => this.#end(outcome, trace, describeError(error)));
   }
 
   #afterCheckpoint(end: () => void): void {

@@ -10,7 +10,7 @@ import { CallErrorSchema } from "../gen/callboard/type/v1/type_pb.js";
 import { readJson } from "../json/read.js";
 import { writeJson } from "../json/write.js";
 import { currentOrigin } from "../turn/unawaited-errors.js";
-import { countUses, ErrorChanges } from "./error-changes.js";
+import type { ErrorChanges } from "./error-changes.js";
 import type { Stored, StoredObject } from "./error-fields.js";
 import { classNames, ERROR_CLASS_BYTES_MAX, ErrorWriter, STANDARD_FIELDS } from "./error-fields.js";
 import { untag } from "./tagged.js";
@@ -25,7 +25,7 @@ interface Received {
   readonly stored: StoredObject;
   /** An error of the standard class. */
   readonly plain: object;
-  /** Set if a deploy has removed a use of the error from the workflow function. */
+  /** Set for the error of an operation. */
   readonly changes: ErrorChanges | undefined;
   /** The kind of class that `instanceof` has matched. */
   matched?: "own" | "standard";
@@ -39,25 +39,20 @@ export function wireErrorOf(error: object): CallError | undefined {
   return received.get(error)?.wire;
 }
 
-/** Returns the `error_class` of a thrown value. For a step's error, `source` is the code of the workflow function. */
-export function describeError(thrown: unknown, source?: string): string {
+/** Returns the `error_class` of a thrown value. */
+export function describeError(thrown: unknown): string {
   if (typeof thrown !== "object" || thrown === null) {
     return "";
   }
   const stored = received.get(thrown)?.stored ?? new ErrorWriter(storeError).error(thrown);
-  if (!stored.js?.length && !stored.fields.length && !stored.missing.length) {
-    return "";
-  }
-  const uses = source === undefined ? undefined : countUses(stored, source);
-  const texts = [{ ...stored, uses }, stored].map((form) => writeJson(form, "error") as string);
-  return texts.find((text) => Buffer.byteLength(text) <= ERROR_CLASS_BYTES_MAX) ?? "";
+  const text = stored.js?.length || stored.fields.length || stored.missing.length ? (writeJson(stored, "error") as string) : "";
+  return Buffer.byteLength(text) > ERROR_CLASS_BYTES_MAX ? "" : text;
 }
 
-/** Creates the error of an operation. `source` is as in `describeError`. */
-export function restoreError(wire: CallError, description: string, source?: string): Error {
+/** Creates the error of an operation. */
+export function restoreError(wire: CallError, description: string, changes: ErrorChanges): Error {
   try {
-    const { uses, ...stored } = readJson(description) as StoredObject;
-    return createError(wire, { ...stored, hidesOwn: true }, ErrorChanges.find(uses, source));
+    return createError(wire, { ...(readJson(description) as StoredObject), hidesOwn: true }, changes);
   } catch {
     // There is no class, or it is that of a child in another language.
     return createError(wire, NO_CLASS);
@@ -147,13 +142,15 @@ function hasInstance(this: { prototype: object }, value: any): boolean {
   const { js, fields, missing } = entry.stored;
   const [className] = classNames(this.prototype);
   if (className === undefined || !js?.includes(className)) {
-    entry.changes?.checkClass(value, entry.stored);
+    if (className !== undefined) {
+      entry.changes?.onMismatch(entry.stored);
+    }
     return false;
   }
   entry.matched = "own";
   // A getter of the class may be able to compute a missing field.
   missing.filter((name) => name in this.prototype && Object.getOwnPropertyDescriptor(value, name)?.get).forEach((name) => delete value[name]);
   addFields(Object.setPrototypeOf(value, this.prototype), fields.filter(([name]) => OPERATION_FIELDS.has(name)), []);
-  entry.changes?.checkFields(value, entry.stored);
+  entry.changes?.onMatch(entry.stored, this.prototype);
   return true;
 }

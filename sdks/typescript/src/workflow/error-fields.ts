@@ -2,7 +2,6 @@
 import { isCallboardError } from "../errors.js";
 import { isPlain } from "../json/plain.js";
 import { writeJson } from "../json/write.js";
-import type { Uses } from "./error-changes.js";
 import { tag } from "./tagged.js";
 
 /** An error, or an object of which only some fields are data. */
@@ -13,8 +12,6 @@ export interface StoredObject {
   readonly wire?: string;
   /** Set for an operation's error that no `instanceof` has matched with one of its own classes. */
   readonly hidesOwn?: boolean;
-  /** Set for a step's error: its classes and fields that the workflow function has used. */
-  readonly uses?: Uses;
   readonly fields: (readonly [string, Stored])[];
   /** The names of the fields that are too large or are not data. */
   readonly missing: string[];

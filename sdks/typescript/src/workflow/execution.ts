@@ -21,6 +21,7 @@ import type { Attempt, AttemptReporter } from "./attempt.js";
 import type { BranchObserver } from "./branches.js";
 import { Branches } from "./branches.js";
 import type { HostedWorkflow, ValueType } from "./definition.js";
+import { ErrorChanges } from "./error-changes.js";
 import { describeError, restoreError, wireErrorOf } from "./error-classes.js";
 import { findGenerated } from "./generated-defaults.js";
 import { Workflow } from "./handle.js";
@@ -89,6 +90,7 @@ export class WorkflowExecution implements BranchObserver {
   #isIdle = false;
   /** The requests that follow a return or a restart which `checkEnd` has not sent yet. */
   #held: (() => void)[] | undefined;
+  #errorChanges: ErrorChanges | undefined;
   #isBlocked = false;
   #eager = false;
   #ended = false;
@@ -206,6 +208,7 @@ export class WorkflowExecution implements BranchObserver {
     if (this.#held !== undefined && request.case !== "notice") {
       return void this.#held.push(() => this.send({ name, shielded, undo, foreignWait }, request, listener));
     }
+    this.#errorChanges?.flush();
     this.announce?.();
     this.#eager = false;
     const index = this.#index;
@@ -233,7 +236,8 @@ export class WorkflowExecution implements BranchObserver {
           const compensate = this.#names.get(response.value.of) as Compensation;
           compensate(response.value).then(() => this.request(operation, request, listener, reject), reject);
         } else if (response.case === "error") {
-          reject(restoreError(response.value, frame.errorClass, request.case === "child" ? undefined : String(this.def.run)));
+          this.#errorChanges ??= new ErrorChanges((message) => this.notice("ERROR_UNMATCHED", message, false));
+          reject(restoreError(response.value, frame.errorClass, this.#errorChanges));
         } else {
           listener(frame);
         }

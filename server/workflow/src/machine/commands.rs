@@ -3,13 +3,8 @@
 use callboard_proto::host::v1::{WorkflowRequest, workflow_request::Request};
 
 use super::{
-    asked::Asked,
-    custom_status::CustomStatus,
-    foreign,
-    history::History,
-    ignored_fields::{self, FIELD_IGNORED},
-    lifecycle,
-    tentative::Tentative,
+    asked::Asked, conditional_notices, custom_status::CustomStatus, foreign, history::History,
+    lifecycle, tentative::Tentative,
 };
 use crate::{
     context::Context,
@@ -30,8 +25,10 @@ pub(super) fn apply(
         Some(Request::CustomStatus(value)) => {
             return status.set(cx, state, Value(value), asked.json);
         }
-        Some(Request::Notice(notice)) if notice.reason == FIELD_IGNORED => {
-            ignored_fields::on_notice(cx, state, history, notice.message);
+        Some(Request::Notice(notice))
+            if let Some(warning) = conditional_notices::warning_for(&notice.reason) =>
+        {
+            conditional_notices::apply(cx, state, history, (warning, notice.message));
         }
         Some(Request::Notice(notice)) => return foreign::on_notice(cx, state, notice),
         Some(Request::Pause(is_paused)) => {

@@ -314,7 +314,7 @@ pub(super) fn forget_journal(cx: &mut Context<'_>, state: &mut RunState) {
     state.restarts += 1;
     state.operations = 0;
     state.idle_at = 0;
-    state.ignored_fields.clear();
+    state.expected_notices.clear();
     state.bytes = 0;
     state.has_undo = false;
     state.stored_status.count = 0;

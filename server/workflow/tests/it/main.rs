@@ -2,9 +2,9 @@
 //! the others.
 
 mod attempts;
+mod conditional_notices;
 mod fixture;
 mod formats;
-mod ignored_fields;
 mod limiter;
 mod limits;
 mod replay;

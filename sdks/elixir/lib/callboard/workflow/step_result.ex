@@ -7,6 +7,8 @@ defmodule Callboard.Workflow.StepResult do
 
   # The elements of a collection have the same type, so a sample limits the cost of each replay.
   @elements_max 100
+  # Limits the notices about one value, each of which is an HTTP request.
+  @fields_max 32
 
   @subjects %{
     step: "the stored result of the step",
@@ -62,7 +64,7 @@ defmodule Callboard.Workflow.StepResult do
     do: report_renamed(wf, "FIELD_IGNORED", subject, json, type)
 
   defp report_renamed(wf, reason, subject, json, type) do
-    with field when is_binary(field) <- type && renamed(type, json) do
+    for field <- renamed(type, json) |> Enum.uniq() |> Enum.take(@fields_max) do
       message =
         "#{subject} has the field #{inspect(field)}, which its type no longer reads, and lacks " <>
           "another field; if you have renamed the field, declare the old name too until this " <>
@@ -96,24 +98,21 @@ defmodule Callboard.Workflow.StepResult do
   defp renamed({:optional, type}, json), do: renamed(type, json)
 
   defp renamed({kind, type}, json) when kind in [:list, :set] and is_list(json),
-    do: json |> Enum.take(@elements_max) |> Enum.find_value(&renamed(type, &1))
+    do: json |> Enum.take(@elements_max) |> Enum.flat_map(&renamed(type, &1))
 
   defp renamed({_map, _keys, values}, json) when is_non_struct_map(json),
     do: renamed({:list, values}, Map.values(Object.fields(json)))
 
-  defp renamed(type, json) when type != :any and is_non_struct_map(json),
-    do: if(Struct.typed?(type), do: renamed_in_struct(type, Object.fields(json)))
+  defp renamed(type, json) when type not in [nil, :any] and is_non_struct_map(json),
+    do: if(Struct.typed?(type), do: renamed_in_struct(type, Object.fields(json)), else: [])
 
-  defp renamed(_type, _json), do: nil
+  defp renamed(_type, _json), do: []
 
   # A field that was only added or only removed is a compatible change.
   defp renamed_in_struct(module, json) do
     types = for {name, type, _default} <- module.__callboard_fields__(), do: {"#{name}", type}
     {known, unknown} = Map.split(json, Enum.map(types, &elem(&1, 0)))
-
-    case Enum.find(unknown, fn {_name, value} -> value != nil end) do
-      {name, _value} when map_size(known) < length(types) -> name
-      _none -> Enum.find_value(types, fn {name, type} -> renamed(type, known[name]) end)
-    end
+    own = for {name, value} <- unknown, value != nil, map_size(known) < length(types), do: name
+    own ++ Enum.flat_map(types, fn {name, type} -> renamed(type, known[name]) end)
   end
 end

@@ -18,6 +18,7 @@ import io.callboard.sdk.Codec;
 import io.callboard.type.v1.Payload;
 import java.io.IOException;
 import java.io.UncheckedIOException;
+import java.util.List;
 import java.util.Set;
 import java.util.TreeSet;
 import java.util.function.Consumer;
@@ -236,16 +237,14 @@ public final class JsonCodec<T> implements Codec<T> {
   private T decode(Payload payload, ObjectReader with, Consumer<String> onRenamed) {
     UnknownFieldCollector unknown = new UnknownFieldCollector();
     T value = decode(payload, with.withHandler(unknown));
-    String renamed;
+    List<String> renamed;
     try {
-      renamed = unknown.names.isEmpty() ? null : RenamedFields.find(tree(payload), tree(withRepeatableSets(value, write(value))), unknown.names);
+      renamed = unknown.names.isEmpty() ? List.of() : RenamedFields.find(tree(payload), tree(withRepeatableSets(value, write(value))), unknown.names);
     } catch (IOException | RuntimeException | StackOverflowError notEncodable) {
       // A getter may fail without the missing field, but a warning must not block the run.
       return value;
     }
-    if (renamed != null) {
-      onRenamed.accept(renamed);
-    }
+    renamed.forEach(onRenamed);
     return value;
   }
 

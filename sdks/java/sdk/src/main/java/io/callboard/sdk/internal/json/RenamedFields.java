@@ -1,34 +1,43 @@
 package io.callboard.sdk.internal.json;
 
 import com.fasterxml.jackson.databind.JsonNode;
+import java.util.LinkedHashSet;
+import java.util.List;
 import java.util.Map;
 import java.util.Set;
 
-/** Finds a field of a stored value that a deploy has probably renamed. */
+/** Finds the fields of a stored value that a deploy has probably renamed. */
 final class RenamedFields {
+  /** Limits the notices about one value. */
+  private static final int FIELDS_MAX = 32;
+
   private RenamedFields() {}
 
   /**
-   * Returns an unknown field that has a value, and whose object lacks another field, or null if there is none.
+   * Returns the unknown fields that have a value, and whose objects lack another field.
    *
    * @param current the stored value after decoding and encoding it, which has no field that the encoder omits
    * @param unknown the names that the decoder has skipped, at any depth
    */
-  static String find(JsonNode stored, JsonNode current, Set<String> unknown) {
-    String found = null;
-    for (int i = 0; found == null && stored.isArray() && i < stored.size(); i++) {
-      found = find(stored.get(i), current.path(i), unknown);
+  static List<String> find(JsonNode stored, JsonNode current, Set<String> unknown) {
+    Set<String> found = new LinkedHashSet<>();
+    collect(stored, current, unknown, found);
+    return found.stream().limit(FIELDS_MAX).toList();
+  }
+
+  private static void collect(JsonNode stored, JsonNode current, Set<String> unknown, Set<String> found) {
+    for (int i = 0; stored.isArray() && i < stored.size(); i++) {
+      collect(stored.get(i), current.path(i), unknown, found);
     }
     boolean lacksField = current.properties().stream().anyMatch(field -> !stored.has(field.getKey()));
     for (Map.Entry<String, JsonNode> field : stored.properties()) {
       String name = field.getKey();
-      if (found == null && current.has(name)) {
-        found = find(field.getValue(), current.get(name), unknown);
-      } else if (found == null && lacksField && unknown.contains(name) && !isEmpty(field.getValue())) {
-        found = name;
+      if (current.has(name)) {
+        collect(field.getValue(), current.get(name), unknown, found);
+      } else if (lacksField && unknown.contains(name) && !isEmpty(field.getValue())) {
+        found.add(name);
       }
     }
-    return found;
   }
 
   private static boolean isEmpty(JsonNode value) {

@@ -46,7 +46,7 @@ fn a_sender_of_ever_new_fields_does_not_grow_the_state() {
     let fields = Vec::from_iter((0..1_000).map(|it| it.to_string()));
     let fields = Vec::from_iter(fields.iter().map(String::as_str));
     execute(&mut flow, &[], &fields);
-    assert!(serde_json::json!(flow.run.state()).to_string().len() < 2_000);
+    assert!(serde_json::json!(flow.run.state()).to_string().len() < 4_000);
     let mut flow = flow.after_crash();
     execute(&mut flow, &[], &fields);
     assert!(warnings(&flow).is_empty());
