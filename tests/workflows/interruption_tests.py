@@ -251,6 +251,20 @@ def test_a_replay_decides_nested_races_before_it_stops_their_losers(app):
     assert run.names("note")[-len(before) - 1 :] == [*before, "end"]
 
 
+def test_a_patch_at_the_start_of_a_branch_precedes_the_outcomes_of_its_siblings(app):
+    patch = version(v1=[], v2=[op("patched", "fraud", new=[step("check")], old=[])])
+    listener = [note("listener", signal("price"))]
+    main = [patch, note("main"), signal("confirm")]
+    run = app.start(step("first"), parallel(listener, main)).waits("confirm")
+    run.signal("price")
+    run.logs("listener", "note").suspends("confirm")
+    app.deploy("v2")
+    run.signal("confirm")
+    run.result()
+    assert run.names("note")[-2:] == ["main", "listener"]
+    assert run.names() == ["first"]
+
+
 def test_a_patch_that_only_a_join_follows_keeps_the_old_code(app):
     patches = [op("patched", it, new=[step(f"new {it}")], old=[]) for it in ("p", "q")]
     work = [step("ship"), version(v1=[], v2=patches)]

@@ -469,7 +469,7 @@ impl Run {
     }
 
     pub(crate) fn make_dry_run(&mut self) {
-        self.execution.iter_mut().for_each(|execution| execution.is_dry_run = true);
+        self.execution.iter_mut().for_each(|execution| execution.make_dry_run());
     }
 }
 

@@ -233,7 +233,10 @@ export class WorkflowExecution implements BranchObserver {
       const { response } = frame;
       try {
         if (response.case === "undo") {
-          const compensate = this.#names.get(response.value.of) as Compensation;
+          const compensate = this.#names.get(response.value.of);
+          if (compensate === undefined) {
+            throw new Error(`The operation "${response.value.of}" has no undo.`);
+          }
           compensate(response.value).then(() => this.request(operation, request, listener, reject), reject);
         } else if (response.case === "error") {
           this.#errorChanges ??= new ErrorChanges((message) => this.notice("ERROR_UNMATCHED", message, false));

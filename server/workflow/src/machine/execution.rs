@@ -50,7 +50,7 @@ pub(super) struct Execution {
     pub(super) history: History,
     pub(super) host: HostLink,
     /// True if the execution only checks the code against the journal, and must start nothing.
-    pub(super) is_dry_run: bool,
+    is_dry_run: bool,
     /// True once the code has continued past the stored operations.
     pub(super) has_progressed: bool,
     pub(super) starter: Starter,
@@ -77,7 +77,16 @@ impl Execution {
         let mut execution = Self { history, ..Self::default() };
         execution.starter.unclaimed = unclaimed;
         execution.compensation.expect_refusals(0);
+        if execution.history.patches.has_old_answer() {
+            execution.delivery.pacing.expect_patches();
+        }
         execution
+    }
+
+    /// Makes the execution only check the code against the journal. It has no second try.
+    pub(super) fn make_dry_run(&mut self) {
+        self.is_dry_run = true;
+        self.delivery.pacing.expect_patches();
     }
 
     /// Returns the parts that outlive the execution.
@@ -313,6 +322,9 @@ impl Execution {
             && (!self.history.is_replayed() || self.history.order.is_reserved(&pending.name));
         let is_old_patch =
             pending.kind == Kind::Patch && !self.history.is_past_earlier_executions();
+        if is_old_patch && !self.delivery.pacing.expect_patches() {
+            self.end.get_or_insert(End::Yielded);
+        }
         if self.history.is_replayed() && !is_old_patch {
             pending.ordered = matches!(pending.kind, Kind::Limit | Kind::Patch);
             self.status.store(cx, state);

@@ -23,9 +23,18 @@ pub(super) struct Pacing {
     ended_at: i64,
     /// The time of the last outcome that has woken the loser of a race, until a later step has ended.
     loser_woken_at: Option<i64>,
+    /// True if the code has a patch that the run had passed, so that every replayed outcome waits.
+    expects_patches: bool,
+    /// True once an outcome has been released.
+    has_released: bool,
 }
 
 impl Pacing {
+    /// Makes every further outcome of the replay wait. Returns false if an earlier one may have overtaken a patch.
+    pub(super) fn expect_patches(&mut self) -> bool {
+        std::mem::replace(&mut self.expects_patches, true) || !self.has_released
+    }
+
     /// Returns true if a signal may have to reach the function before the next outcome does, because it arrived earlier.
     /// `awaited` is the arrival of the oldest signal that has a wait. Around other waits, such a wait may yet begin.
     pub(super) fn may_signal_precede(&self, history: &History, awaited: Option<u64>) -> bool {
@@ -50,8 +59,10 @@ impl Pacing {
     pub(super) fn may_patch_precede(&self, history: &History) -> bool {
         let is_on_old_path = !history.is_past_earlier_executions();
         let next = history.peek().filter(|it| is_on_old_path && it.0 != Rank::FIRST);
-        // An operation that began after the last outcome needs no check, so sequential code pays nothing.
-        next.is_some_and(|(_, next)| next.since < self.ended_at || history.waiters() > 1)
+        // Sequential code pays nothing until it has such a patch.
+        next.is_some_and(|(_, next)| {
+            self.expects_patches || next.since < self.ended_at || history.waiters() > 1
+        })
     }
 
     /// Returns true if the function may request an operation that was due before the next outcome.
@@ -82,6 +93,7 @@ impl Pacing {
         let is_ordered = history.order.peek().is_some_and(|it| it.0 != Rank::FIRST);
         let Some((index, outcome)) = history.release() else { return false };
         if is_ordered {
+            self.has_released = true;
             self.ended_at = outcome.at;
         }
         self.loser_woken_at.take_if(|at| outcome.kind == Some(Kind::Step) && *at < outcome.since);

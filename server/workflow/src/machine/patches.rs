@@ -32,6 +32,10 @@ impl Patches {
         self.passed.extend(self.new.remove(&rank));
     }
 
+    pub(super) fn has_old_answer(&self) -> bool {
+        self.answers.values().any(|is_new| !is_new)
+    }
+
     pub(super) fn answer(&self, name: &str) -> Option<bool> {
         self.answers.get(name).copied()
     }

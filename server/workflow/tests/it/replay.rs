@@ -180,9 +180,16 @@ fn an_added_patch_does_not_let_another_branch_overtake() {
     let mut flow = flow.after_crash();
     flow.is_prompt = false;
     assert_eq!(flow.request("a", step()), [value("a", "a")]);
-    assert_eq!(flow.request("b", step()), []);
+    // The function may have requested the patch before it received that outcome.
+    assert_eq!(flow.request("p", Request::Patch(Default::default())), []);
+    assert_eq!(flow.run.turn_id(), None);
+    let mut flow = flow.after_crash();
+    flow.is_prompt = false;
+    assert_eq!(flow.request("a", step()), []);
     let old = ("p".to_owned(), Some(Response::Patched(false)));
     assert_eq!(flow.request("p", Request::Patch(Default::default())), [old]);
+    assert_eq!(flow.request("b", step()), []);
+    assert_eq!(flow.answer_idle_check(), [value("a", "a")]);
     assert_eq!(flow.answer_idle_check(), [value("b", "b")]);
 }
 
