@@ -49,6 +49,9 @@ func startBranch[T any](wf *Workflow, raceScope string, f func(*Workflow) (T, er
 		x.scheduler.Start(t, &b.state, func() {
 			guard(func() (T, error) { return f(&scoped) }, func(value T, err error) {
 				b.value, b.err = value, err
+				if stop, _ := err.(*Error); stop != nil && stop.is("OPERATION_STOPPED") { // its context has cancelled it, like Cancel
+					x.locked(func() { b.state.Lost = false })
+				}
 				if x.isBug(err) {
 					x.locked(func() { x.unread.add(&b.state, f, err) })
 				} else {

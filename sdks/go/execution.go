@@ -48,6 +48,7 @@ type execution struct {
 	patches       map[string]*promise[bool]
 	refusals      map[*branches.Thread]uint32
 	unstarted     map[*operation]bool // the steps that have a nonce, and no response yet
+	neededBodies  int                 // the running attempts whose result the run may still store
 	mayMiss       bool                // the host has reported that the function is idle, and has handed over nothing since
 }
 
@@ -75,7 +76,7 @@ func (f workflowRunner[In, Out]) run(t *turn) (*hostv1.TurnResult, error) {
 	context.AfterFunc(t.Context, x.close)
 	root := new(branches.Branch)
 	call := func() (*Payload, error) {
-		checkFields[In](x, branches.FieldIgnored, "the input", t.frame.Payload)
+		x.reportFields(branches.FieldIgnored, "the input", renamedFields[In](t.frame.Payload, true))
 		out, err := f(&Workflow{execution: x, branch: root}, in)
 		if err != nil {
 			return nil, err
@@ -100,7 +101,7 @@ func (f workflowRunner[In, Out]) run(t *turn) (*hostv1.TurnResult, error) {
 // close releases the goroutines after the end of the turn, and reports the single attempts that can no longer start.
 func (x *execution) close() {
 	x.locked(func() {
-		x.scheduler.Close()
+		x.unwind()
 		for o := range x.unstarted {
 			update := x.newUpdate(o.request.Name)
 			update.Unstarted = o.request.GetStep().Nonce
@@ -108,6 +109,14 @@ func (x *execution) close() {
 		}
 		clear(x.unstarted)
 	})
+}
+
+// unwind releases the goroutines after the end of the turn. It first waits for the running steps, because deferred
+// functions and error handlers could change the values that those have captured. It requires the scheduler's lock.
+func (x *execution) unwind() {
+	if x.turn.Err() != nil && x.neededBodies == 0 {
+		x.scheduler.Close()
+	}
 }
 
 func (x *execution) locked(f func()) {
@@ -223,11 +232,16 @@ func (x *execution) enter(name string, f func(*branches.Thread) error) error {
 			x.requests.losers.suspect = x.requests.losers.outlasting
 		}
 		if x.scheduler.CheckWakeUp(t, name != "" && x.turn.hasUpdates()) {
-			return f(t)
+			err := f(t)
+			if err == ErrSuspended {
+				x.unwind()
+				x.scheduler.Await(t)
+			}
+			return err
 		}
-		x.scheduler.Await(t) // the run is blocked
 	}
-	x.scheduler.Close()
+	x.unwind()
+	x.scheduler.Await(t) // while steps are running, or the run is blocked
 	if x.scheduler.Interrupt(t) && x.mayMiss {
 		x.mayMiss = false
 		update := x.newUpdate(cmp.Or(name, "the end of the function"))

@@ -226,3 +226,20 @@ func TestATimerThatCompetesWithAStepWarnsEvenIfItLoses(t *testing.T) {
 	equal(t, runResult(t, node), "step")
 	failsWith(t, warnings(t, node), "select at races_test.go")
 }
+
+func TestALoserThatItsContextHasCancelledDoesNotWarn(t *testing.T) {
+	node := bidAfterNap(t, func(wf *workflow, _ string) (string, error) {
+		ctx, cancel := context.WithCancel(context.Background())
+		last := ""
+		listener := callboard.Go(wf.WithContext(ctx), func(wf *workflow) (_ string, err error) {
+			if last, err = bid.Wait(wf.Scope("first")); err != nil {
+				return "", err
+			}
+			return bid.Wait(wf)
+		})
+		_, _ = callboard.First(listener, callboard.Go(wf, func(wf *workflow) (string, error) { return "", wf.Sleep("close", 2*day) }))
+		cancel()
+		return last, wf.Sleep("after", time.Hour)
+	}, "a")
+	equal(t, runResult(t, node)+warnings(t, node).Error(), "a[]")
+}

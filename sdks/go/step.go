@@ -25,7 +25,8 @@ type StepContext struct {
 	writers    *writerSet
 	updates    *attempts.Attempt
 	checkpoint *Payload
-	onRejected func(error) // of a checkpoint
+	onRejected func(error)    // of a checkpoint
+	onRenamed  func([]string) // receives the fields of the checkpoint that a deploy may have renamed
 }
 
 // Heartbeat records the step's progress, in at most 16 KiB. The next attempt reads it with [Checkpoint].
@@ -43,7 +44,11 @@ func (c *StepContext) Heartbeat(checkpoint any) error {
 
 // Checkpoint returns the last heartbeat of the step's earlier attempts, or the zero value if there is none.
 func Checkpoint[T any](ctx *StepContext) (T, error) {
-	return decodeStored[T]("checkpoint", ctx.checkpoint)
+	value, err := decodeStored[T]("checkpoint", ctx.checkpoint)
+	if err == nil && ctx.onRenamed != nil {
+		ctx.onRenamed(renamedFields[T](ctx.checkpoint, true))
+	}
+	return value, err
 }
 
 // StepOptions are the settings of a step with the result type T. Zero means the node's default.

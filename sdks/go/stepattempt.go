@@ -2,6 +2,7 @@ package callboard
 
 import (
 	"context"
+	"fmt"
 	"reflect"
 	"runtime"
 	"slices"
@@ -13,6 +14,7 @@ import (
 
 	"callboard.invalid/callboard/internal/attempts"
 	"callboard.invalid/callboard/internal/backoff"
+	"callboard.invalid/callboard/internal/branches"
 	"callboard.invalid/callboard/internal/errorchain"
 	"callboard.invalid/callboard/pb/hostv1"
 )
@@ -39,7 +41,18 @@ func startAttempt(x *execution, step *operation, frame *hostv1.StepAttempt) {
 	identity := x.newUpdate(step.request.Name)
 	identity.Attempt, identity.Retry = frame.Number, step.request.GetStep().Retry
 	a := &stepAttempt{execution: x, step: step, frame: frame, updates: x.turn.executor.attempts.Add(x.turn.Context, identity)}
-	go a.run()
+	x.neededBodies++
+	release := sync.OnceFunc(func() {
+		x.locked(func() {
+			x.neededBodies--
+			x.unwind()
+		})
+	})
+	a.updates.AfterRemoval(release)
+	go func() {
+		defer release()
+		a.run()
+	}()
 }
 
 func (a *stepAttempt) run() {
@@ -51,6 +64,9 @@ func (a *stepAttempt) run() {
 	step := &StepContext{
 		Context: bodyCtx, Attempt: int(a.frame.Number), IdempotencyKey: a.frame.IdempotencyKey, checkpoint: a.frame.Checkpoint,
 		updates: a.updates, writers: &writerSet{ctx: ctx, turn: x.turn, part: name, isStep: true}, onRejected: a.logRejected,
+		onRenamed: func(fields []string) {
+			x.reportFields(branches.FieldNotRestored, fmt.Sprintf("the checkpoint of the step %q", name), fields)
+		},
 	}
 	defer time.AfterFunc(watchDelay, func() { x.locked(a.watch) }).Stop()
 	guard(func() (*hostv1.StepReport, error) { return runStepBody(x, a.step.body, step) }, func(report *hostv1.StepReport, err error) {

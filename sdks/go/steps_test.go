@@ -98,10 +98,7 @@ func TestOnlyARenamedFieldOfAResultWarns(t *testing.T) {
 	node := startRun(t, alwaysReplay, func(wf *workflow, _ string) (string, error) {
 		readAs[struct{ Amount, Tax, Fee int }](wf, "added", &stored)
 		readAs[struct{ Amount, Duty int }](wf, "empty", &stored)
-		readAs[struct {
-			Tax  int
-			Note string `json:",omitempty"`
-		}](wf, "removed", &stored)
+		readAs[struct{ Tax int }](wf, "removed", &stored)
 		readAs[map[string]int](wf, "map", &stored)
 		readAs[ownQuote](wf, "custom", &stored)
 		readAs[*struct{ Cents, Tax int }](wf, "renamed", &stored)
@@ -109,6 +106,34 @@ func TestOnlyARenamedFieldOfAResultWarns(t *testing.T) {
 	})
 	runResult(t, node)
 	failsWith(t, warnings(t, node), `FIELD_NOT_RESTORED the stored result of the operation "renamed" has the field "amount"`)
+}
+
+type omittedCents struct {
+	Cents int `json:",omitempty"`
+}
+
+func TestARenamedFieldWithOmitemptyWarns(t *testing.T) {
+	var stored sync.Map
+	node := startRun(t, alwaysReplay, func(wf *workflow, _ string) (string, error) {
+		readAs[omittedCents](wf, "quote", &stored)
+		return "", nil
+	})
+	runResult(t, node)
+	failsWith(t, warnings(t, node), `FIELD_NOT_RESTORED the stored result of the operation "quote" has the field "amount"`)
+}
+
+func TestARenamedFieldOfACheckpointWarns(t *testing.T) {
+	node := startRun(t, callboardtest.Options{}, func(wf *workflow, _ string) (string, error) {
+		return callboard.Step(wf, "copy", func(ctx *stepContext) (string, error) {
+			if ctx.Attempt == 1 {
+				return "", errors.Join(errGone, ctx.Heartbeat(map[string]int{"amount": 4200}))
+			}
+			_, err := callboard.Checkpoint[omittedCents](ctx)
+			return "", err
+		})
+	})
+	runResult(t, node)
+	failsWith(t, warnings(t, node), `FIELD_NOT_RESTORED the checkpoint of the step "copy" has the field "amount"`)
 }
 
 func TestOnlyAResultThatLosesATypeWarns(t *testing.T) {

@@ -95,6 +95,7 @@ func restore[T any](x *execution, kind valueKind, name string, payload *Payload)
 	default:
 		value, err = decode[T]("result", payload)
 	}
+	subject := fmt.Sprintf("the stored result of the operation %q", name)
 	switch {
 	case err != nil && kind == stepResult: // a handler would take err for a failure of the step, which has succeeded
 		x.logUnexpected("the stored result of the step does not fit its type", err, "step", name)
@@ -104,9 +105,12 @@ func restore[T any](x *execution, kind valueKind, name string, payload *Payload)
 		x.warn(branches.ValueNotRestored, fmt.Sprintf("%s %q does not fit its type; if a deploy has changed that type, the run "+
 			"may have taken another path", kind, name))
 	case kind == signalValue:
-		checkFields[T](x, branches.FieldIgnored, fmt.Sprintf("%s %q", kind, name), payload)
-	default:
-		checkFields[T](x, branches.FieldNotRestored, fmt.Sprintf("the stored result of the operation %q", name), payload)
+		x.reportFields(branches.FieldIgnored, fmt.Sprintf("%s %q", kind, name), renamedFields[T](payload, true))
+	case kind == stepResult:
+		x.reportFields(branches.FieldNotRestored, subject, renamedFields[T](payload, true))
+	default: // a reply often has further fields, and omits empty ones
+		x.reportFields(branches.FieldNotRestored, subject, renamedFields[T](payload, false))
+		x.reportFields(branches.FieldIgnored, "the result of a call or a child", renamedFields[T](payload, true))
 	}
 	return value, err
 }
@@ -114,15 +118,20 @@ func restore[T any](x *execution, kind valueKind, name string, payload *Payload)
 // renamedFieldsMax limits the notices about one value.
 const renamedFieldsMax = 32
 
-// checkFields reports each field that a deploy may have renamed. The senders of inputs and signals often add fields, so
-// those have the reason FieldIgnored, for which the node warns only if the first execution did not send the same message.
-func checkFields[T any](x *execution, reason, subject string, payload *Payload) {
+// renamedFields returns the fields that a deploy may have renamed. With countsOmitted, the new field may be one with omitempty.
+func renamedFields[T any](payload *Payload, countsOmitted bool) []string {
 	_, isMessage := any(*new(T)).(proto.Message) // its JSON names are not those of its struct
 	if isMessage || mediaType(payload) != mediaJSON {
-		return
+		return nil
 	}
-	fields := slices.Compact(slices.Sorted(slices.Values(exactjson.RenamedFields(reflect.TypeFor[T](), payload.Data))))
-	for _, field := range fields[:min(len(fields), renamedFieldsMax)] {
+	fields := slices.Compact(slices.Sorted(slices.Values(exactjson.RenamedFields(reflect.TypeFor[T](), payload.Data, countsOmitted))))
+	return fields[:min(len(fields), renamedFieldsMax)]
+}
+
+// reportFields sends a notice for each field. Other programs often add fields, so their values have the reason FieldIgnored,
+// for which the node warns only if the first execution did not send the same message.
+func (x *execution) reportFields(reason, subject string, fields []string) {
+	for _, field := range fields {
 		x.warn(reason, fmt.Sprintf("%s has the field %q, which its type no longer reads, and lacks another field; if you have "+
 			"renamed the field, read the old name too", subject, field))
 	}

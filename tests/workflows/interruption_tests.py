@@ -75,6 +75,19 @@ def test_steps_outlive_their_node(cluster, language):
     assert sorted(it["run"] for it in cluster.events()) == keys
 
 
+def test_the_function_does_not_clean_up_under_a_step_that_outlives_its_node(cluster, language):
+    cluster.script_host(language)
+    client = cluster.client
+    client.send("/Script/r/start", [op("finally", "file", do=[step("a", until="go", value=1)])])
+    [started] = eventually(cluster.events)
+    cluster.restart(cluster.nodes[0])
+    assert client.send("/Script/other/run", [step("b", value=2)]) == [2]
+    assert started["execution"] not in [it["execution"] for it in cluster.events("left")]
+    (cluster.folder / "go").touch()
+    assert client.call("Script/r/result") == [[1]]
+    assert cluster.events("left")
+
+
 def test_a_single_attempt_that_was_stored_but_unsent_still_runs(cluster, language):
     client = cluster.client
     kill_tree(cluster.script_host(language))

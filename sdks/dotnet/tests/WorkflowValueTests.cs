@@ -28,6 +28,17 @@ internal static class WorkflowValueTests
         Contains("The stored result of the operation renamed has the field amount", await WarningsAsync(node));
     }
 
+    public static async Task ARenamedFieldOfACheckpointWarnsEvenIfTheEncoderCanOmitIt()
+    {
+        await using var node = await StartAsync((wf, _) => wf.StepAsync("copy", attempt =>
+        {
+            attempt.Heartbeat(new Quote(4200, true));
+            return attempt.Checkpoint<Omitting>() is null ? throw new IOException() : Task.FromResult("");
+        }));
+        await Run(node).ResultAsync();
+        Contains("The checkpoint of the step copy has the field amount", await WarningsAsync(node));
+    }
+
     public static async Task ARenamedFieldOfAChildsResultWarns()
     {
         var child = new WorkflowRef<string, Renamed>(nameof(Quoter));
@@ -179,7 +190,9 @@ internal static class WorkflowValueTests
 
     internal sealed record Added(int Amount, bool Firm, int Tax = 0);
 
-    internal sealed record Removed(bool Firm, [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)] string? Note = null);
+    internal sealed record Removed(bool Firm);
+
+    internal sealed record Omitting(bool Firm, [property: JsonIgnore(Condition = JsonIgnoreCondition.WhenWritingNull)] string? Note = null);
 
     internal sealed record Renamed(bool Firm, int Cents = 0);
 }

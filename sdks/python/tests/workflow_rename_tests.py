@@ -42,6 +42,29 @@ class Renamed:
     note: str = ""
 
 
+@pytest.mark.parametrize("deployed", [Charge, Renamed])
+async def a_renamed_field_of_a_checkpoint_is_reported(
+    deployed: type, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    @workflow
+    async def flow(wf: Workflow, _: None) -> None:
+        def copy() -> None:
+            if wf.attempt.checkpoint is None:
+                wf.attempt.heartbeat(Charge("c1"))
+                monkeypatch.setitem(globals(), "Charge", deployed)
+                raise OSError("the first attempt fails")
+
+        await wf.step("copy", copy)
+
+    async with TestNode(flow) as node:
+        run = WorkflowDef[Any, None]("flow").ref(node.client, "r")
+        await run.start(None)
+        await run.result()
+        warnings = await _warnings(run)
+    expected = "FIELD_NOT_RESTORED: the checkpoint of step 'copy' has the field 'charge_id'"
+    assert warnings.startswith(expected) if deployed is Renamed else not warnings
+
+
 @pytest.mark.parametrize(
     ("first", "second", "subject"),
     [

@@ -39,6 +39,7 @@ internal sealed class Script : Workflow<JsonNode, JsonNode>
         "all" => await AllAsync([.. it["branches"]!.AsArray().Select(program => Start(wf, it, program))]),
         "first" => await FirstAsync(wf, it),
         "note" => Note(wf, wf.Prefix + name, await RunAsync(wf, it["do"])),
+        "finally" => await FinallyAsync(wf, wf.Prefix + name, it["do"]),
         "release" => NoValue(() => wf.Release(name)),
         "status" => NoValue(() => wf.SetStatus(it["value"])),
         "catch_own" => await CatchOwnAsync(wf, it["do"]),
@@ -89,6 +90,18 @@ internal sealed class Script : Workflow<JsonNode, JsonNode>
             Append(new { run = wf.Id, name, @event = "note", value, execution = _execution });
         }
         return value;
+    }
+
+    private async Task<JsonNode> FinallyAsync(WorkflowContext wf, string name, JsonNode? program)
+    {
+        try
+        {
+            return await RunAsync(wf, program);
+        }
+        finally
+        {
+            Append(new { run = wf.Id, name, @event = "left", execution = _execution });
+        }
     }
 
     private async Task<JsonNode> CatchOwnAsync(WorkflowContext wf, JsonNode? program)

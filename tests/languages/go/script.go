@@ -166,6 +166,11 @@ func (it instruction) run(wf *callboard.Workflow, s scope) (result any, err erro
 			return nil, err
 		}
 		return result, s.notes.add(wf.ID(), s.prefix+it.Name, result)
+	case "finally":
+		defer func() {
+			err = cmp.Or(err, record(map[string]any{"run": wf.ID(), "name": s.prefix + it.Name, "event": "left", "execution": s.notes.execution}))
+		}()
+		return it.Do.run(wf, s)
 	case "release":
 		return nil, wf.Release(it.Name)
 	case "status":

@@ -73,6 +73,11 @@ class Script:
                 self.notes.append([it["name"], result])
                 record(self.line(named["name"], "note", result))
                 return result
+            case "finally":
+                try:
+                    return self.run(it["do"])
+                finally:
+                    record(self.line(named["name"], "left", None))
             case "release":
                 scheduler.check()
                 self.execution.send(named | {"release": {}})

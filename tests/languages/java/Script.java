@@ -92,6 +92,7 @@ record Script(Workflow<JsonNode> wf, String scope, Notes notes) {
       case "all" -> all(it);
       case "first" -> first(it);
       case "note" -> notes.add(event(name, "note", run(it.get("do"))));
+      case "finally" -> recordingExit(it.get("do"), name);
       case "release" -> nothing(() -> wf.release(name));
       case "status" -> nothing(() -> wf.setStatus(it.hasNonNull("value") ? it.get("value") : null));
       case "catch_own" -> catchingOwn(it.get("do"));
@@ -214,6 +215,16 @@ record Script(Workflow<JsonNode> wf, String scope, Notes notes) {
         step -> body(it, step, event(name, "step", null).put("seen", seen.size()).set("checkpoint", step.checkpoint(JsonNode.class).orElse(null)));
     JsonNode argument = it.path("observe").asBoolean() ? seen : it.get("argument");
     return argument == null ? wf.step(name, options, code) : wf.step(name, options, argument, (step, unused) -> code.run(step));
+  }
+
+  private JsonNode recordingExit(JsonNode program, String name) throws Exception {
+    try {
+      return run(program);
+    } finally {
+      // An interrupt would close the file before the write.
+      Thread.interrupted();
+      append(event(name, "left", null));
+    }
   }
 
   private ObjectNode event(String name, String event, JsonNode value) {

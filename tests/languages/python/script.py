@@ -98,6 +98,11 @@ async def perform(it: Fields, prefix: str, wf: Workflow) -> Any:
             notes.append([path, noted])
             record(wf, {"name": path, "value": noted}, "note")
             return noted
+        case "finally":
+            try:
+                return await run(it["do"], prefix, wf)
+            finally:
+                record(wf, {"name": path, "value": None}, "left")
         case "release":
             wf.release(name)
         case "status":

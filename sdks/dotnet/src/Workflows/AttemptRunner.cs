@@ -28,6 +28,7 @@ internal sealed class AttemptRunner(Execution execution, Callbacks callbacks, Ac
             Writers = new(callbacks, name, abort.Token),
             LastCheckpoint = order.Checkpoint,
             OnHeartbeat = execution.Requests.IsExtended ? Heartbeat : null,
+            OnRenamedField = field => execution.Requests.Guard.OnRenamedField($"checkpoint of the step {name}", field),
         };
         var report = Task.Run(() => ReportAsync(body, attempt));
         await Execution.ObserveAsync(report.WaitAsync(WatchDelay));

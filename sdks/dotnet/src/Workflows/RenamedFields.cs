@@ -9,7 +9,8 @@ internal static class RenamedFields
     private const int ElementsMax = 100;
 
     /// <summary>Returns each field with a value that the type does not read, if its object also lacks a field of the type.</summary>
-    public static IEnumerable<string> Find(JsonElement stored, Type type)
+    /// <remarks>A property that the encoder can omit counts as lacking only with <paramref name="countsOmitted"/>.</remarks>
+    public static IEnumerable<string> Find(JsonElement stored, Type type, bool countsOmitted = true)
     {
         if (stored.ValueKind is not (JsonValueKind.Object or JsonValueKind.Array))
         {
@@ -18,17 +19,17 @@ internal static class RenamedFields
         var contract = JsonCodec.Options.GetTypeInfo(Nullable.GetUnderlyingType(type) ?? type);
         return (contract.Kind, stored.ValueKind) switch
         {
-            (JsonTypeInfoKind.Enumerable, JsonValueKind.Array) => FindInElements(stored.EnumerateArray(), contract),
-            (JsonTypeInfoKind.Dictionary, JsonValueKind.Object) => FindInElements(stored.EnumerateObject().Select(it => it.Value), contract),
-            (JsonTypeInfoKind.Object, JsonValueKind.Object) => FindInObject(stored, contract),
+            (JsonTypeInfoKind.Enumerable, JsonValueKind.Array) => FindInElements(stored.EnumerateArray(), contract, countsOmitted),
+            (JsonTypeInfoKind.Dictionary, JsonValueKind.Object) => FindInElements(stored.EnumerateObject().Select(it => it.Value), contract, countsOmitted),
+            (JsonTypeInfoKind.Object, JsonValueKind.Object) => FindInObject(stored, contract, countsOmitted),
             _ => [],
         };
     }
 
-    private static IEnumerable<string> FindInElements(IEnumerable<JsonElement> elements, JsonTypeInfo contract) =>
-        elements.Take(ElementsMax).SelectMany(it => Find(it, contract.ElementType!));
+    private static IEnumerable<string> FindInElements(IEnumerable<JsonElement> elements, JsonTypeInfo contract, bool countsOmitted) =>
+        elements.Take(ElementsMax).SelectMany(it => Find(it, contract.ElementType!, countsOmitted));
 
-    private static List<string> FindInObject(JsonElement stored, JsonTypeInfo contract)
+    private static List<string> FindInObject(JsonElement stored, JsonTypeInfo contract, bool countsOmitted)
     {
         var tagName = contract.PolymorphismOptions?.TypeDiscriminatorPropertyName;
         if (tagName is not null)
@@ -47,12 +48,11 @@ internal static class RenamedFields
         {
             if (!stored.TryGetProperty(property.Name, out var value))
             {
-                // The earlier code may have had a property that the encoder can omit.
-                lacksField |= property is { Get: not null, ShouldSerialize: null };
+                lacksField |= property.Get is not null && (countsOmitted || property.ShouldSerialize is null);
             }
             else if (property.CustomConverter is null)
             {
-                found.AddRange(Find(value, property.PropertyType));
+                found.AddRange(Find(value, property.PropertyType, countsOmitted));
             }
         }
         if (lacksField && !contract.Properties.Any(it => it.IsExtensionData))

@@ -103,8 +103,8 @@ internal sealed class ReplayGuard(RequestChannel requests, Action<string, Except
     public void OnUnreadableValue(string subject) => Warn(ValueNotRestored, () =>
         $"The {subject} does not fit its type. If a deploy has changed that type, the run may have taken another path.");
 
-    public void OnRenamedField(string operation, string field) => Warn(FieldNotRestored, () =>
-        $"The stored result of the operation {operation} has the field {field}, which its type no longer reads, and lacks another field. "
+    public void OnRenamedField(string subject, string field) => Warn(FieldNotRestored, () =>
+        $"The {subject} has the field {field}, which its type no longer reads, and lacks another field. "
         + "If you have renamed the field, read the old name too.");
 
     /// <summary>The node compares these notices with those of the first execution, so it needs one for each field.</summary>

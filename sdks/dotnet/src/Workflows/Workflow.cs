@@ -63,6 +63,7 @@ public sealed record StepAttempt(int Number, string IdempotencyKey, Cancellation
     internal PartWriters? Writers { get; init; }
     internal JsonElement LastCheckpoint { get; init; }
     internal Action<JsonElement>? OnHeartbeat { get; init; }
+    internal Action<string>? OnRenamedField { get; init; }
 
     /// <summary>Records the step's progress, in at most 16 KiB, for the next attempt.</summary>
     public void Heartbeat(object? checkpoint)
@@ -72,7 +73,15 @@ public sealed record StepAttempt(int Number, string IdempotencyKey, Cancellation
     }
 
     /// <summary>Returns the last heartbeat of the earlier attempts, or the default value if there is none.</summary>
-    public T? Checkpoint<T>() => StepValues.ReadOptional<T>(LastCheckpoint, "checkpoint");
+    public T? Checkpoint<T>()
+    {
+        var value = StepValues.ReadOptional<T>(LastCheckpoint, "checkpoint");
+        if (RenamedFields.Find(LastCheckpoint, typeof(T)).FirstOrDefault() is { } field)
+        {
+            OnRenamedField?.Invoke(field);
+        }
+        return value;
+    }
 
     /// <summary>Opens a writer for this step's part of a resumable stream. End the stream with <see cref="WorkflowContext.EndStreamAsync"/>.</summary>
     public Task<PartWriter<T>> WriteStreamAsync<T>(StreamType<T> type, string key) =>

@@ -187,9 +187,14 @@ public sealed class WorkflowContext
             guard.OnUnreadableValue(kind switch { "call" => $"reply of the call {name}", "child" => $"result of the child {name}", _ => $"signal {name}" });
             throw;
         }
-        if (kind != "signal" && RenamedFields.Find(stored, typeof(T)).FirstOrDefault() is { } field)
+        if (kind != "signal" && RenamedFields.Find(stored, typeof(T), countsOmitted: kind == "step").FirstOrDefault() is { } field)
         {
-            guard.OnRenamedField(name, field);
+            guard.OnRenamedField($"stored result of the operation {name}", field);
+        }
+        // A reply often has further fields, and omits empty ones.
+        foreach (var ignored in kind is "call" or "child" ? RenamedFields.Find(stored, typeof(T)).Take(IgnoredFieldsMax) : [])
+        {
+            guard.OnIgnoredField("result of a call or a child", ignored);
         }
         return value;
     }

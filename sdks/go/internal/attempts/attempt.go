@@ -1,6 +1,7 @@
 package attempts
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
@@ -60,6 +61,9 @@ func (r *Registry) Add(turn context.Context, identity *hostv1.StepUpdate) *Attem
 
 // Wait returns when an attempt from [Registry.Close] sends no more updates.
 func (a *Attempt) Wait() { <-a.listed.Done() }
+
+// AfterRemoval calls f in its own goroutine when the run no longer needs the outcome of the attempt.
+func (a *Attempt) AfterRemoval(f func()) { context.AfterFunc(cmp.Or(a.listed, a.Context), f) }
 
 // SetCheckpoint replaces the checkpoint of the next update.
 func (a *Attempt) SetCheckpoint(checkpoint *typev1.Payload) {

@@ -109,6 +109,7 @@ func (s stored) Is(target error) bool {
 		s.tree.Warn(fmt.Sprintf("errors.Is cannot call the method Is of the stored %s; extract that type with errors.As first", unknown))
 	}
 	s.checkRenamedType(reflect.TypeOf(target), func(l link) bool { return l.Text == textOf(target) })
+	s.checkChangedSentinel(target)
 	return false
 }
 

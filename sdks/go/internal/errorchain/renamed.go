@@ -18,6 +18,23 @@ func (s stored) checkRenamedType(target reflect.Type, resembles func(link) bool)
 	}
 }
 
+// checkChangedSentinel follows an errors.Is that has found nothing. It reports an innermost error that has only the type or
+// only the text of target. Callers can read the message, so it omits the stored text.
+func (s stored) checkChangedSentinel(target error) {
+	kind := typeName(reflect.TypeOf(target))
+	if slices.Contains(sentinels, target) || target == s.tree.Unrelated || kind == typeName(reflect.TypeOf(s.tree.Outer)) {
+		return
+	}
+	for _, inner := range s.chain(nil) {
+		l := inner.link()
+		isOwn := !l.IsOuter && len(l.Wraps) == 0 && !slices.ContainsFunc(sentinels, l.describes)
+		if isOwn && (l.Type == kind || l.Text == textOf(target) && l.isFrom("errors", "fmt")) {
+			s.tree.Unmatched(fmt.Sprintf("a stored error does not match %T(%q), for which the function now checks; if you have changed "+
+				"the text or the type of that error, keep the old one and check for it first", target, textOf(target)))
+		}
+	}
+}
+
 // resembles reports whether t has the stored type's package, its name or its fields.
 func (l link) resembles(t reflect.Type) bool {
 	if t.Kind() == reflect.Pointer {

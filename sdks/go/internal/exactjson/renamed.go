@@ -15,16 +15,16 @@ const inspectedElementsMax = 100
 var typesWithStructs sync.Map
 
 // RenamedFields returns each field of stored that has a value which t does not read, and whose object also lacks a field of
-// its struct. A field that the encoder may omit does not count as lacking.
-func RenamedFields(t reflect.Type, stored jsontext.Value) []string {
+// its struct. A field that the encoder may omit counts as lacking only with countsOmitted.
+func RenamedFields(t reflect.Type, stored jsontext.Value, countsOmitted bool) []string {
 	if !reaches(&typesWithStructs, t, isPlainStruct) || shapeOf(t).custom || shapeOf(t).message || hasUnmarshaler(reflect.New(t).Interface()) {
 		return nil
 	}
 	switch t.Kind() {
 	case reflect.Pointer:
-		return RenamedFields(t.Elem(), stored)
+		return RenamedFields(t.Elem(), stored, countsOmitted)
 	case reflect.Struct:
-		return renamedInStruct(t, parseObject(stored))
+		return renamedInStruct(t, parseObject(stored), countsOmitted)
 	}
 	if stored.Kind() != '[' && stored.Kind() != '{' {
 		return nil
@@ -32,19 +32,19 @@ func RenamedFields(t reflect.Type, stored jsontext.Value) []string {
 	parts := children(stored) // the keys of a map are strings, in which nothing is found
 	var names []string
 	for _, part := range parts[:min(len(parts), inspectedElementsMax)] {
-		names = append(names, RenamedFields(t.Elem(), part)...)
+		names = append(names, RenamedFields(t.Elem(), part, countsOmitted)...)
 	}
 	return names
 }
 
-func renamedInStruct(t reflect.Type, fields object) (names []string) {
+func renamedInStruct(t reflect.Type, fields object, countsOmitted bool) (names []string) {
 	members, lacksField := shapeOf(t).members, false
 	for _, m := range members {
 		name, found := fields.find(m.name, members)
 		if !found {
-			lacksField = lacksField || !m.optional
+			lacksField = lacksField || countsOmitted || !m.optional
 		} else {
-			names = append(names, RenamedFields(m.typ, fields.values[name])...)
+			names = append(names, RenamedFields(m.typ, fields.values[name], countsOmitted)...)
 		}
 	}
 	if !lacksField || readsAnyName(t) {

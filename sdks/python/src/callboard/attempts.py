@@ -122,6 +122,7 @@ class HostedAttempt:
         self._checkpoints = 0
         self._confirmed = asyncio.Event()
         self._timer = self.loop.call_later(UPDATE_SECONDS, self.update)
+        body.check_checkpoint(granted.checkpoint)
         key = granted.idempotency_key
         info = Attempt(
             granted.number,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Callable
 from typing import Any, TypeVar
 
@@ -59,6 +60,14 @@ class StepResult:
         detector = None if self._is_new else self.codec
         return restore(self._execution, "step", self._name, payload, self.codec.decode, detector)
 
+    def check_checkpoint(self, payload: Payload) -> None:
+        """Warns if a deploy has renamed a field of the step's checkpoint."""
+        codec = StepCodec()
+        # The step gets such an exception when it reads the checkpoint.
+        with contextlib.suppress(Exception):
+            fields = codec.renamed_fields(payload, codec.decode(payload))
+            _warn_of_renamed(self._execution, f"the checkpoint of step {self._name!r}", fields)
+
 
 def restore(
     execution: Execution,
@@ -87,11 +96,17 @@ def restore(
             advice = "if a deploy has changed that type, the run may have taken another path"
             execution.warn("VALUE_NOT_RESTORED", f"{finding}; {advice}")
         raise
-    if detector is not None and (fields := detector.renamed_fields(payload, value)):
+    if detector is not None:
+        fields = detector.renamed_fields(payload, value)
+        _warn_of_renamed(execution, f"the stored result of operation {name!r}", fields)
+    return value
+
+
+def _warn_of_renamed(execution: Execution, subject: str, fields: list[str]) -> None:
+    if fields:
         execution.warn(
             "FIELD_NOT_RESTORED",
-            f"the stored result of operation {name!r} has the field {fields[0]!r}, which its type "
-            "no longer reads, and lacks another field; if you have renamed the field, keep the old "
-            "one until its runs have finished, or give a Pydantic field an alias",
+            f"{subject} has the field {fields[0]!r}, which its type no longer reads, and lacks "
+            "another field; if you have renamed the field, keep the old one until its runs have "
+            "finished, or give a Pydantic field an alias",
         )
-    return value

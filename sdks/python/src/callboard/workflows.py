@@ -144,7 +144,12 @@ class Workflow:
 
         if undo is not None:
             execution.compensations[self._prefix + name] = compensate
-        code = StepBody(body, result.encode, arguments=copy.deepcopy(arguments))
+        code = StepBody(
+            body,
+            result.encode,
+            arguments=copy.deepcopy(arguments),
+            check_checkpoint=result.check_checkpoint,
+        )
         response = await self._request(name, code, step=step, has_undo=undo is not None)
         return result.decode(response.value)
 

@@ -75,6 +75,8 @@ class StepBody:
     #: For a compensation, the idempotency key of its step.
     step_key: str | None = None
     arguments: tuple[object, ...] = ()
+    #: Receives the checkpoint before each attempt.
+    check_checkpoint: Callable[[Payload], None] = lambda _: None
 
 
 def derive_key(token: str, name: str) -> str:

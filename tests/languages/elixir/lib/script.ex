@@ -106,6 +106,12 @@ defmodule Script do
     result
   end
 
+  defp run("finally", wf, shared, name, it) do
+    run(wf, shared, it["do"])
+  after
+    record(event(wf, shared, name, "left", nil))
+  end
+
   defp run("catch_own", wf, shared, _name, it) do
     run(wf, shared, it["do"])
   catch

@@ -136,6 +136,10 @@ async fn apply<'a>(wf: Workflow<'a>, shared: &'a Shared, it: &'a Value) -> Actio
             record(&shared.event(&wf, name, "note", &result))?;
             result
         }
+        "finally" => {
+            let _left = RecordOnDrop(shared.event(&wf, name, "left", &Value::Null));
+            run(wf, &it["do"]).await?
+        }
         "release" => json!(wf.release(name)?),
         "status" => json!(wf.set_status(&it["value"])?),
         "catch_own" => run(wf, &it["do"]).await.or_else(|error| {
@@ -319,4 +323,12 @@ fn number(value: &Value) -> u32 {
 
 fn duration(millis: &Value) -> Option<Duration> {
     millis.as_u64().map(Duration::from_millis)
+}
+
+struct RecordOnDrop(Value);
+
+impl Drop for RecordOnDrop {
+    fn drop(&mut self) {
+        let _a_test_misses_the_event = record(&self.0);
+    }
 }

@@ -42,7 +42,7 @@ type Instruction = { name: string } & (
   | { op: "limit"; limit: ScriptLimit }
   | { op: "patched"; new: Program; old: Program }
   | { op: "version"; programs: Record<string, Program> }
-  | { op: "scope" | "shielded" | "catch" | "catch_own" | "note" | "restart"; do: Program }
+  | { op: "scope" | "shielded" | "catch" | "catch_own" | "note" | "finally" | "restart"; do: Program }
   | { op: "repeat"; times: number; do: Program }
   | { op: "fail"; reason: string }
 );
@@ -125,6 +125,12 @@ async function runInstruction(wf: Workflow, scope: Scope, it: Instruction): Prom
       append({ ...line, event: "note", value });
       return value;
     }
+    case "finally":
+      try {
+        return await runProgram(wf, scope, it.do);
+      } finally {
+        append({ ...line, event: "left", value: null });
+      }
     case "release":
       return wf.release(name);
     case "status":

@@ -3,6 +3,7 @@ package io.callboard.sdk;
 import io.callboard.host.v1.StepAttempt;
 import io.callboard.sdk.internal.StepValues;
 import io.callboard.sdk.internal.StreamWriters;
+import io.callboard.sdk.internal.json.JsonCodec;
 import io.callboard.type.v1.Payload;
 import java.util.Optional;
 import java.util.function.Consumer;
@@ -13,6 +14,8 @@ public final class StepContext {
   private final CancellationToken cancellation;
   private final StreamWriters writers;
   private final Consumer<Payload> heartbeats;
+  /** Receives a field of the checkpoint that a deploy may have renamed. */
+  private final Consumer<String> onRenamed;
   private String stepKey = "";
 
   /** Creates a context with which a unit test can call a step's body. It cannot write to streams. */
@@ -22,11 +25,12 @@ public final class StepContext {
 
   /** Creates a context without checkpoints. Only the SDK calls this constructor. */
   public StepContext(int attempt, String idempotencyKey, CancellationToken cancellation, StreamWriters writers) {
-    this(StepAttempt.newBuilder().setNumber(attempt).setIdempotencyKey(idempotencyKey).build(), cancellation, writers, checkpoint -> {});
+    this(StepAttempt.newBuilder().setNumber(attempt).setIdempotencyKey(idempotencyKey).build(), cancellation, writers, checkpoint -> {}, field -> {});
   }
 
   /** Creates the context of an attempt that a host runs. Only the SDK calls this constructor. */
-  public StepContext(StepAttempt attempt, CancellationToken cancellation, StreamWriters writers, Consumer<Payload> heartbeats) {
+  public StepContext(StepAttempt attempt, CancellationToken cancellation, StreamWriters writers, Consumer<Payload> heartbeats, Consumer<String> onRenamed) {
+    this.onRenamed = onRenamed;
     this.attempt = attempt;
     this.heartbeats = heartbeats;
     this.cancellation = cancellation;
@@ -65,7 +69,8 @@ public final class StepContext {
 
   /** Returns the last heartbeat of the earlier attempts, for a generic type. */
   public <T> Optional<T> checkpoint(Codec<T> codec) {
-    return Optional.ofNullable(StepValues.nullable(codec).decode(attempt.getCheckpoint()));
+    Payload stored = attempt.getCheckpoint();
+    return Optional.ofNullable(codec instanceof JsonCodec<T> json ? json.decodeResult(stored, onRenamed, onRenamed) : StepValues.nullable(codec).decode(stored));
   }
 
   /** Returns the token that is cancelled when the attempt must stop. Its thread is then interrupted too. */

@@ -110,7 +110,20 @@ class WorkflowValuesTest {
 
   record Added(int amount, String note, int tax) {}
 
-  record Removed(String note, @JsonInclude(JsonInclude.Include.NON_NULL) String omitted) {}
+  record Removed(String note) {}
+
+  record Omitting(String note, @JsonInclude(JsonInclude.Include.NON_NULL) Integer cents) {}
+
+  @Test
+  void aRenamedFieldOfACheckpointWarnsEvenIfTheEncoderOmitsIt() {
+    var run = start((wf, input) -> wf.step("copy", String.class, step -> {
+      step.heartbeat(new Quote(4200, "tea"));
+      return step.checkpoint(Omitting.class).orElseThrow().note();
+    }));
+    run.result();
+    String warnings = run.status().warnings().toString();
+    assertTrue(warnings.contains("FIELD_NOT_RESTORED, message=the checkpoint of the step \"copy\" has the field \"amount\""), warnings);
+  }
 
   @Test
   void onlyARenamedFieldOfAResultWarns() {

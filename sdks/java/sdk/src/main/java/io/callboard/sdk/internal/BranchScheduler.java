@@ -4,8 +4,10 @@ import java.util.ArrayDeque;
 import java.util.ArrayList;
 import java.util.Deque;
 import java.util.HashMap;
+import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.locks.Condition;
 import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.Predicate;
@@ -80,12 +82,17 @@ final class BranchScheduler {
 
   final ReentrantLock lock = new ReentrantLock();
   final BranchMonitor monitor;
+  private final Condition unwound = lock.newCondition();
   private final Map<Thread, Participant> participants = new HashMap<>();
   /** The threads to wake, which precede the outcomes. */
   private final Deque<Participant> ready = new ArrayDeque<>();
   private final Deque<Runnable> outcomes = new ArrayDeque<>();
+  /** The running attempts whose result the run may still store. */
+  private final Set<Object> neededBodies = new HashSet<>();
   private long events;
   private volatile boolean closed;
+  /** True once the threads of a closed execution may continue. */
+  private boolean unwinding;
 
   BranchScheduler(ReplayNotices notices) {
     monitor = new BranchMonitor(this, notices);
@@ -200,9 +207,35 @@ final class BranchScheduler {
     }
   }
 
-  /** Ends the execution, and wakes all threads. */
+  /** Ends the execution, and wakes all threads when its running steps have ended. */
   void close() {
     closed = true;
+    unwind();
+  }
+
+  /** Delays the unwinding, because a finally block could close or change the objects that the attempt has captured. */
+  void addBody(Object attempt) {
+    neededBodies.add(attempt);
+  }
+
+  void removeBody(Object attempt) {
+    neededBodies.remove(attempt);
+    unwind();
+  }
+
+  /** Releases the lock until the calling thread may leave a closed execution. */
+  void awaitUnwinding() {
+    while (!unwinding) {
+      unwound.awaitUninterruptibly();
+    }
+  }
+
+  private void unwind() {
+    if (!closed || unwinding || !neededBodies.isEmpty()) {
+      return;
+    }
+    unwinding = true;
+    unwound.signalAll();
     participants.forEach((thread, participant) -> {
       participant.wake.signal();
       if (participant.branch != null) {
@@ -225,7 +258,7 @@ final class BranchScheduler {
   }
 
   private void awaitWake(Participant caller) {
-    while (!caller.resuming && !closed) {
+    while (!caller.resuming && !unwinding) {
       caller.wake.awaitUninterruptibly();
     }
     caller.resuming = false;

@@ -74,8 +74,8 @@ final class ReplayNotices {
     send("VALUE_NOT_RESTORED", finding + "; if a deploy has changed that type, the run may have taken another path", false);
   }
 
-  void fieldNotRestored(String name, String field) {
-    send("FIELD_NOT_RESTORED", describeRenamed("the stored result of the operation \"" + name + "\"", field), false);
+  void fieldNotRestored(String subject, String field) {
+    send("FIELD_NOT_RESTORED", describeRenamed(subject, field), false);
   }
 
   /** Senders often add fields, so the node warns only if the first execution did not send the same message. */

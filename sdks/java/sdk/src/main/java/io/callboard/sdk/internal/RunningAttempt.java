@@ -57,8 +57,10 @@ final class RunningAttempt {
     registry.add(this);
     execution.attempts.add(this);
     cancelTimer = loop.later(this::watch, WATCH_AFTER_MS);
+    requests.scheduler.locked(() -> requests.scheduler.addBody(this));
     WorkflowThreads.STEPS.execute(() -> {
       StepReport report = body.apply(this);
+      releaseFunction();
       loop.onLoop(() -> onBodyEnded(report));
     });
   }
@@ -109,6 +111,12 @@ final class RunningAttempt {
     cancelTimer.run();
     execution.attempts.remove(this);
     registry.remove(this);
+    releaseFunction();
+  }
+
+  /** May be called on any thread. */
+  private void releaseFunction() {
+    requests.scheduler.locked(() -> requests.scheduler.removeBody(this));
   }
 
   void update() {

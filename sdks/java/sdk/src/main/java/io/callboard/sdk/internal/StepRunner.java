@@ -13,6 +13,7 @@ import java.util.Collections;
 import java.util.List;
 import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
+import java.util.function.Consumer;
 
 /** Runs an attempt of a step. The body has its own thread, so that the function can continue if the body hangs. */
 record StepRunner<T>(WorkflowExecution execution, String name, Codec<T> codec, Workflow.Body<StepContext, T> body) {
@@ -27,7 +28,8 @@ record StepRunner<T>(WorkflowExecution execution, String name, Codec<T> codec, W
     attempt.token.onCancel(() -> running.forEach(Thread::interrupt));
     attempt.token.onCancel(writers::abandon);
     try {
-      return traced(new StepContext(attempt.frame, attempt.token, writers, attempt::heartbeat), writers);
+      Consumer<String> onRenamed = execution.onRenamed("the checkpoint of the step \"" + name + "\"");
+      return traced(new StepContext(attempt.frame, attempt.token, writers, attempt::heartbeat, onRenamed), writers);
     } catch (RuntimeException | Error e) {
       return StepReport.newBuilder().setInvalidResult(e.toString()).build();
     } finally {

@@ -186,8 +186,10 @@ public final class WorkflowExecution {
     try {
       Consumer<String> onRenamed = request.hasSignal()
           ? onIgnored("the signal \"" + name + "\"")
-          : field -> requests.scheduler.locked(() -> requests.notices.fieldNotRestored(name, field));
-      return codec instanceof JsonCodec<T> json ? json.decodeResult(value, onRenamed) : codec.decode(value);
+          : onRenamed("the stored result of the operation \"" + name + "\"");
+      // A reply often has further fields, and omits empty ones.
+      Consumer<String> onMaybeRenamed = request.hasCall() || request.hasChild() ? onIgnored("the result of a call or a child") : onRenamed;
+      return codec instanceof JsonCodec<T> json ? json.decodeResult(value, onRenamed, onMaybeRenamed) : codec.decode(value);
     } catch (RuntimeException e) {
       if (request.hasStep()) {
         // A handler would take this exception for a failure of the step, which has succeeded.
@@ -200,6 +202,10 @@ public final class WorkflowExecution {
       }
       throw e;
     }
+  }
+
+  Consumer<String> onRenamed(String subject) {
+    return field -> requests.scheduler.locked(() -> requests.notices.fieldNotRestored(subject, field));
   }
 
   private Consumer<String> onIgnored(String subject) {

@@ -107,6 +107,10 @@ final class WorkflowRequests {
   /** Releases the current thread if the execution has ended. */
   void checkRunning() {
     if (scheduler.isClosed()) {
+      // The body of a step would wait for itself.
+      if (StepRunner.CURRENT.get() == null) {
+        scheduler.locked(scheduler::awaitUnwinding);
+      }
       throw new WorkflowExecution.Suspended();
     }
   }

@@ -18,9 +18,11 @@ import io.callboard.sdk.Codec;
 import io.callboard.type.v1.Payload;
 import java.io.IOException;
 import java.io.UncheckedIOException;
+import java.util.Collection;
 import java.util.List;
+import java.util.Map;
 import java.util.Set;
-import java.util.TreeSet;
+import java.util.TreeMap;
 import java.util.function.Consumer;
 import java.util.function.Supplier;
 
@@ -217,10 +219,11 @@ public final class JsonCodec<T> implements Codec<T> {
    *
    * @param payload the bytes
    * @param onRenamed receives the old name of a field that a deploy has probably renamed
+   * @param onMaybeRenamed receives it instead if the new field may be one that the encoder omits
    * @return the value
    */
-  public T decodeResult(Payload payload, Consumer<String> onRenamed) {
-    return decode(payload, reader, onRenamed);
+  public T decodeResult(Payload payload, Consumer<String> onRenamed, Consumer<String> onMaybeRenamed) {
+    return decode(payload, reader, onRenamed, onMaybeRenamed);
   }
 
   /**
@@ -231,20 +234,20 @@ public final class JsonCodec<T> implements Codec<T> {
    * @return the value
    */
   public T decodeArgument(Payload payload, Consumer<String> onRenamed) {
-    return decode(payload, arguments, onRenamed);
+    return decode(payload, arguments, onRenamed, onRenamed);
   }
 
-  private T decode(Payload payload, ObjectReader with, Consumer<String> onRenamed) {
+  private T decode(Payload payload, ObjectReader with, Consumer<String> onRenamed, Consumer<String> onMaybeRenamed) {
     UnknownFieldCollector unknown = new UnknownFieldCollector();
     T value = decode(payload, with.withHandler(unknown));
-    List<String> renamed;
+    Map<String, Boolean> renamed;
     try {
-      renamed = unknown.names.isEmpty() ? List.of() : RenamedFields.find(tree(payload), tree(withRepeatableSets(value, write(value))), unknown.names);
+      renamed = unknown.names.isEmpty() ? Map.of() : RenamedFields.find(tree(payload), tree(withRepeatableSets(value, write(value))), unknown.names);
     } catch (IOException | RuntimeException | StackOverflowError notEncodable) {
       // A getter may fail without the missing field, but a warning must not block the run.
       return value;
     }
-    renamed.forEach(onRenamed);
+    renamed.forEach((field, isLikely) -> (isLikely ? onRenamed : onMaybeRenamed).accept(field));
     return value;
   }
 
@@ -306,7 +309,7 @@ public final class JsonCodec<T> implements Codec<T> {
   public Set<String> unknown(Payload stored) {
     UnknownFieldCollector unknown = new UnknownFieldCollector();
     read(stored, reader.withHandler(unknown));
-    return unknown.names;
+    return unknown.names.keySet();
   }
 
   /**
@@ -337,13 +340,14 @@ public final class JsonCodec<T> implements Codec<T> {
 
   /** Collects the names of unknown fields during decoding. */
   private static final class UnknownFieldCollector extends DeserializationProblemHandler {
-    private final Set<String> names = new TreeSet<>();
+    /** Each name has the properties of the class that has skipped it. */
+    private final Map<String, Collection<Object>> names = new TreeMap<>();
 
     @Override
     public boolean handleUnknownProperty(
         DeserializationContext context, JsonParser parser, JsonDeserializer<?> by, Object bean, String name)
         throws IOException {
-      names.add(name);
+      names.computeIfAbsent(name, key -> by == null || by.getKnownPropertyNames() == null ? List.of() : by.getKnownPropertyNames());
       parser.skipChildren();
       return true;
     }

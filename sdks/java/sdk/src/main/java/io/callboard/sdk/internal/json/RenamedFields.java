@@ -1,10 +1,9 @@
 package io.callboard.sdk.internal.json;
 
 import com.fasterxml.jackson.databind.JsonNode;
-import java.util.LinkedHashSet;
-import java.util.List;
+import java.util.Collection;
+import java.util.LinkedHashMap;
 import java.util.Map;
-import java.util.Set;
 
 /** Finds the fields of a stored value that a deploy has probably renamed. */
 final class RenamedFields {
@@ -14,18 +13,19 @@ final class RenamedFields {
   private RenamedFields() {}
 
   /**
-   * Returns the unknown fields that have a value, and whose objects lack another field.
+   * Returns the unknown fields that have a value, and whose objects lack another field. The value is false if the encoder
+   * omits that other field, so that the writer may have known it.
    *
-   * @param current the stored value after decoding and encoding it, which has no field that the encoder omits
-   * @param unknown the names that the decoder has skipped, at any depth
+   * @param current the stored value after decoding and encoding it
+   * @param unknown the names that the decoder has skipped, at any depth, each with the properties of its class
    */
-  static List<String> find(JsonNode stored, JsonNode current, Set<String> unknown) {
-    Set<String> found = new LinkedHashSet<>();
+  static Map<String, Boolean> find(JsonNode stored, JsonNode current, Map<String, Collection<Object>> unknown) {
+    Map<String, Boolean> found = new LinkedHashMap<>();
     collect(stored, current, unknown, found);
-    return found.stream().limit(FIELDS_MAX).toList();
+    return found;
   }
 
-  private static void collect(JsonNode stored, JsonNode current, Set<String> unknown, Set<String> found) {
+  private static void collect(JsonNode stored, JsonNode current, Map<String, Collection<Object>> unknown, Map<String, Boolean> found) {
     for (int i = 0; stored.isArray() && i < stored.size(); i++) {
       collect(stored.get(i), current.path(i), unknown, found);
     }
@@ -34,8 +34,10 @@ final class RenamedFields {
       String name = field.getKey();
       if (current.has(name)) {
         collect(field.getValue(), current.get(name), unknown, found);
-      } else if (lacksField && unknown.contains(name) && !isEmpty(field.getValue())) {
-        found.add(name);
+      } else if (unknown.containsKey(name) && !isEmpty(field.getValue()) && found.size() < FIELDS_MAX) {
+        if (lacksField || unknown.get(name).stream().anyMatch(property -> !stored.has(property.toString()))) {
+          found.merge(name, lacksField, Boolean::logicalOr);
+        }
       }
     }
   }
