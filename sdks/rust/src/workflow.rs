@@ -3,6 +3,7 @@
 mod arguments;
 mod attempt;
 pub(crate) mod build_hash;
+mod changes;
 mod definition;
 mod error_data;
 mod execution;

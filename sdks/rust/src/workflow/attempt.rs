@@ -3,7 +3,7 @@
 use std::{
     future::pending,
     sync::{
-        Arc,
+        Arc, Weak,
         atomic::{AtomicBool, Ordering::SeqCst},
     },
     time::Duration,
@@ -17,8 +17,10 @@ use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::{sleep, timeout};
 
 use super::{
+    changes::find_lost,
     execution::{Execution, catch_panic, exception, step_error},
     notices,
+    operations::Operations,
     outbox::Sent,
 };
 use crate::{
@@ -54,6 +56,7 @@ pub struct StepContext(pub(super) Arc<RunningStep>);
 #[derive(Debug)]
 pub(super) struct RunningStep {
     pub(super) turn: TurnHandle,
+    pub(super) operations: Weak<Operations>,
     pub(super) name: String,
     pub(super) number: u32,
     pub(super) attempt: RunningAttempt,
@@ -75,9 +78,16 @@ impl StepContext {
     }
 
     /// Returns the last checkpoint of an earlier attempt.
-    pub fn checkpoint<T: DeserializeOwned>(&self) -> Result<Option<T>> {
-        let checkpoint = self.0.checkpoint.as_ref().filter(|it| !it.content_type.is_empty());
-        checkpoint.map(|it| Decoder::JSON.decode("checkpoint", it)).transpose()
+    pub fn checkpoint<T: Serialize + DeserializeOwned>(&self) -> Result<Option<T>> {
+        let stored = self.0.checkpoint.as_ref().filter(|it| !it.content_type.is_empty());
+        let Some(stored) = stored else { return Ok(None) };
+        let value = Decoder::JSON.decode("checkpoint", stored)?;
+        if let Some(field) = find_lost(Codec::json(), stored, &value)
+            && let Some(operations) = self.0.operations.upgrade()
+        {
+            operations.warn(notices::lost_field("checkpoint", &self.0.name, &field));
+        }
+        Ok(Some(value))
     }
 
     /// In an undo, the idempotency key of the step that it compensates.

@@ -2,13 +2,11 @@
 
 use std::{any::type_name, cell::RefCell, collections::BTreeMap};
 
-use serde::{
-    Deserialize, Serialize,
-    de::{DeserializeOwned, IgnoredAny},
-};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde_json::value::RawValue;
 
-use super::build_hash;
-use crate::Error;
+use super::{build_hash, changes::find_lost};
+use crate::{Codec, Error, codec::Encoder};
 
 thread_local! {
     /// Set while a workflow function is polled. For each type of another build's data that the function has probably meant
@@ -38,13 +36,15 @@ impl Error {
     }
 
     /// Returns the value of [`with_data`](Self::with_data) if it has the type `T`, also in a replay.
-    pub fn data<T: DeserializeOwned>(&self) -> Option<T> {
+    pub fn data<T: Serialize + DeserializeOwned>(&self) -> Option<T> {
         let text = self.class.as_ref()?;
-        let stored: Class<IgnoredAny> = serde_json::from_str(text).ok()?;
+        let stored: Class<&RawValue> = serde_json::from_str(text).ok()?;
         let data = serde_json::from_str::<Class<T>>(text).ok().map(|it| it.data);
         let has_name = stored.rust == short_name::<T>();
         if (has_name || data.is_some()) && stored.build != build_hash::hash() {
-            let is_read = has_name && data.is_some();
+            let payload = Encoder::<T>::JSON.payload(stored.data.get().into());
+            let is_whole = |value| find_lost(Codec::json(), &payload, value).is_none();
+            let is_read = has_name && data.as_ref().is_some_and(is_whole);
             READS.with_borrow_mut(|reads| {
                 if let Some(reads) = reads {
                     *reads.entry(stored.rust).or_default() |= is_read;
@@ -86,7 +86,7 @@ mod tests {
         amount: u32,
     }
 
-    #[derive(Deserialize)]
+    #[derive(Serialize, Deserialize)]
     struct Frozen {}
 
     #[test]
@@ -98,6 +98,8 @@ mod tests {
         };
         assert_eq!(missed(stored(r#"{"rust":"Declined","data":{"amount":1}}"#)), None);
         assert_eq!(missed(stored(r#"{"rust":"Declined","data":{"sum":1}}"#)).unwrap(), "Declined");
+        let dropped = stored(r#"{"rust":"Declined","data":{"amount":1,"code":"x"}}"#);
+        assert_eq!(missed(dropped).unwrap(), "Declined");
         assert_eq!(missed(stored(r#"{"rust":"Refused","data":{"amount":1}}"#)).unwrap(), "Refused");
         assert_eq!(
             find_missed(|| error().with_data(&Declined { amount: 1 }).data::<Frozen>()).1,

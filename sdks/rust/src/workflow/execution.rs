@@ -27,6 +27,7 @@ use super::{
     operations::{Operation, Operations, Order},
     outbox::Sent,
     scheduler::Scheduler,
+    slot::is_attempt,
     wakes::{Cause, Wakes},
 };
 use crate::{
@@ -45,7 +46,7 @@ pub(super) struct Execution {
     pub(super) turn: TurnHandle,
     pub(super) extensions: Arc<Extensions>,
     pub(super) function_name: &'static str,
-    pub(super) operations: Operations,
+    pub(super) operations: Arc<Operations>,
     pub(super) wakes: Arc<Wakes>,
     /// The outcomes of `patched`, by name.
     pub(super) patches: Mutex<HashMap<String, Arc<OnceCell<bool>>>>,
@@ -61,7 +62,7 @@ impl Execution {
         function_name: &'static str,
     ) -> Self {
         let (wakes, patches, compensations, begun) = Default::default();
-        let operations = Operations::new(turn.clone(), Arc::clone(&wakes));
+        let operations = Arc::new(Operations::new(turn.clone(), Arc::clone(&wakes)));
         Self { turn, extensions, function_name, operations, wakes, patches, compensations, begun }
     }
 
@@ -100,6 +101,9 @@ impl Execution {
                 event = self.turn.next_frame() => {
                     if self.wakes.has(Cause::Foreign) {
                         scheduler.advance().await;
+                    }
+                    if matches!(&event, ExecutionEvent::Response(it) if !is_attempt(it)) {
+                        scheduler.align_polls();
                     }
                     match event {
                         ExecutionEvent::Response(response) => match self.operations.deliver(*response) {

@@ -98,6 +98,7 @@ impl<T: Send + 'static> Launcher<T> {
         });
         let context = StepContext(Arc::new(RunningStep {
             turn: execution.turn.clone(),
+            operations: Arc::downgrade(&execution.operations),
             name: self.name.clone(),
             number,
             attempt: running.clone(),

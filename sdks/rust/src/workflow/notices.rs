@@ -118,10 +118,16 @@ pub(super) fn renamed_field(name: &str, field: &str) -> WorkflowNotice {
 
 pub(super) fn ignored_field(subject: &str, field: &str) -> WorkflowNotice {
     let message = format!(
-        "the {subject} has the field {field:?}, which its type no longer reads, and lacks another field; if you have \
-         renamed the field, read the old name too, with #[serde(alias)]"
+        "the {subject} has the field {field:?}, whose value its type no longer reads; if you have renamed the field or a \
+         variant, read the old name too, with #[serde(alias)]"
     );
     warning(FIELD_IGNORED, message)
+}
+
+/// The step has written the value itself, so the first execution has ignored no field.
+pub(super) fn lost_field(subject: &str, step: &str, field: &str) -> WorkflowNotice {
+    let ignored = ignored_field(&format!("{subject} of {step:?}"), field);
+    warning(FIELD_NOT_RESTORED, ignored.message)
 }
 
 pub(super) fn unfit_value(name: &str, blocks: bool) -> WorkflowNotice {

@@ -28,18 +28,35 @@ use crate::raw::{BoxFuture, TurnOutput};
 const POLLS_MAX: usize = 10_000;
 /// How many polls must agree on the order of the branches. A random choice between two passes once in 65,536 times.
 const ORDER_PROBES: usize = 16;
+/// The number of polls before each outcome is a multiple of this. It covers a round robin among two to four branches.
+const POLLS_PERIOD: usize = 12;
 
 pub(super) struct Scheduler<'a> {
     execution: &'a Execution,
     function: BoxFuture<'a, TurnOutput>,
     waker: Waker,
+    poll_count: usize,
     pub(super) output: Option<TurnOutput>,
 }
 
 impl<'a> Scheduler<'a> {
     pub(super) fn new(execution: &'a Execution, function: BoxFuture<'a, TurnOutput>) -> Self {
         execution.wakes.add(Cause::Own);
-        Self { execution, function, waker: Arc::clone(&execution.wakes).into(), output: None }
+        let waker = Arc::clone(&execution.wakes).into();
+        Self { execution, function, waker, poll_count: 0, output: None }
+    }
+
+    /// Precedes an outcome. `futures::stream::select` prefers its other stream after each poll, and the bodies of steps need
+    /// polls that a replay lacks. This brings such a round robin into the same position in every execution.
+    pub(super) fn align_polls(&mut self) {
+        let wakes = &self.execution.wakes;
+        while self.output.is_none() && !self.poll_count.is_multiple_of(POLLS_PERIOD) {
+            self.checked(|it| {
+                wakes.without_bodies(|| {
+                    unconstrained(async { it.poll() }).now_or_never();
+                });
+            });
+        }
     }
 
     /// Lets the function and its steps react to everything that has woken them.
@@ -131,8 +148,7 @@ impl<'a> Scheduler<'a> {
     }
 
     /// Finds the operations that the settled function waits for, and warns if it polls them in a changing order.
-    /// That order cannot be fixed: it depends on the number of polls, and the bodies of steps need polls that a replay
-    /// lacks.
+    /// [`align_polls`](Self::align_polls) cannot fix a random order, or a round robin among many branches.
     fn observe(&mut self) {
         let Execution { operations, function_name, .. } = self.execution;
         let mut trace = || operations.trace(|| self.poll_again());
@@ -169,6 +185,7 @@ impl<'a> Scheduler<'a> {
         if self.output.is_some() {
             return;
         }
+        self.poll_count += 1;
         let Execution { operations, wakes, .. } = self.execution;
         let cx = &mut Context::from_waker(&self.waker);
         let (polled, missed) =

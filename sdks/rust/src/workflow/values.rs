@@ -1,10 +1,12 @@
 //! Decodes stored values, and reports the fields that differ from one execution to the next.
 
-use std::collections::BTreeSet;
-
 use callboard_proto::host::v1::{WorkflowResponse, workflow_response::Response};
 
-use super::{execution::Execution, notices};
+use super::{
+    changes::{compare, find_ignored, find_lost, is_reordered},
+    execution::Execution,
+    notices,
+};
 use crate::{
     Codec, Error, Payload, Result,
     codec::{Decoder, Encoder},
@@ -35,12 +37,20 @@ impl<T> ResultType<T> {
     pub(super) fn decode(&self, execution: &Execution, name: &str, payload: &Payload) -> Result<T> {
         let value = self.decoder.decode("value", payload);
         let value = value.inspect_err(|error| report_unfit(execution, name, error, self.is_own))?;
-        if payload.data.contains(&b'{')
-            && let Some((stored, current)) =
-                self.encoder.and_then(|it| compare(it, payload, &value))
-            && let Some(field) = find_renamed(&stored, &current).first()
+        let Some(encoder) = self.encoder else { return Ok(value) };
+        if self.is_own {
+            let codec = Codec { encoder, decoder: self.decoder };
+            if let Some(field) = find_lost(codec, payload, &value) {
+                execution.operations.warn(notices::lost_field("stored result", name, &field));
+            }
+        } else if payload.data.contains(&b'{')
+            && let Some((stored, current)) = compare(encoder, payload, &value)
         {
-            execution.operations.warn(notices::renamed_field(name, field));
+            if let Some(field) = find_ignored(&stored, &current, true).first() {
+                execution.operations.warn(notices::renamed_field(name, field));
+            }
+            // The node compares a limited number of these notices, so they omit the operation's name.
+            report_ignored(execution, "result of a call or a child", &stored, &current);
         }
         Ok(value)
     }
@@ -73,10 +83,8 @@ pub(super) fn decode_received<T>(
 ) -> Result<T> {
     let value = codec.decoder.decode(subject, payload)?;
     let Some((stored, first)) = compare(codec.encoder, payload, &value) else { return Ok(value) };
-    for field in find_renamed(&stored, &first).into_iter().take(IGNORED_FIELDS_MAX) {
-        let named = name.map_or_else(|| subject.to_owned(), |name| format!("{subject} {name:?}"));
-        execution.operations.warn(notices::ignored_field(&named, field));
-    }
+    let named = name.map_or_else(|| subject.to_owned(), |name| format!("{subject} {name:?}"));
+    report_ignored(execution, &named, &stored, &first);
     if let Ok(again) = codec.decode(payload)
         && let Some((_, second)) = compare(codec.encoder, payload, &again)
         && let Some(field) = find_generated(&stored, &first, &second)
@@ -86,28 +94,11 @@ pub(super) fn decode_received<T>(
     Ok(value)
 }
 
-/// Returns the stored JSON and that of the decoded value, if they differ.
-fn compare<T>(encoder: Encoder<T>, payload: &Payload, value: &T) -> Option<(Tree, Tree)> {
-    if !encoder.message.is_empty() {
-        return None;
+/// Serde does not reveal the fields that a value omits, so any ignored field may have been renamed.
+fn report_ignored(execution: &Execution, subject: &str, stored: &Tree, current: &Tree) {
+    for field in find_ignored(stored, current, false).into_iter().take(IGNORED_FIELDS_MAX) {
+        execution.operations.warn(notices::ignored_field(subject, field));
     }
-    let current = (encoder.write)("value", value).ok().filter(|it| *it != payload.data)?;
-    let stored = if payload.data.is_empty() { b"null".as_slice() } else { &payload.data };
-    Tree::parse(stored).ok().zip(Tree::parse(&current).ok())
-}
-
-/// Finds the stored fields whose values were not read, in objects that also have a new field.
-fn find_renamed<'a>(stored: &'a Tree, current: &Tree) -> BTreeSet<&'a str> {
-    let added = current.fields().filter(|(name, _)| stored.field(name).is_none());
-    let added: Vec<&Tree> = added.map(|(_, value)| value).collect();
-    let in_fields = stored.fields().flat_map(|(name, value)| match current.field(name) {
-        Some(other) => find_renamed(value, other),
-        // An alias puts the value into a new field.
-        None if value.is_null() || added.is_empty() || added.contains(&value) => BTreeSet::new(),
-        None => BTreeSet::from([name.as_str()]),
-    });
-    let items = stored.items().iter().zip(current.items());
-    in_fields.chain(items.flat_map(|(item, other)| find_renamed(item, other))).collect()
 }
 
 /// Finds a field that is not stored, and that differs between two decodings.
@@ -124,14 +115,4 @@ fn find_generated<'a>(stored: &Tree, first: &'a Tree, second: &Tree) -> Option<&
     }
     let mut items = stored.items().iter().zip(first.items()).zip(second.items());
     in_fields.or_else(|| items.find_map(|((part, item), other)| find_generated(part, item, other)))
-}
-
-/// Returns true for two arrays with the same items. A `HashSet` has another order each time.
-fn is_reordered(first: &Tree, second: &Tree) -> bool {
-    let sorted = |tree: &Tree| {
-        let mut items: Vec<String> = tree.items().iter().map(Tree::canonical).collect();
-        items.sort_unstable();
-        items
-    };
-    !first.items().is_empty() && sorted(first) == sorted(second)
 }

@@ -3,8 +3,8 @@
 use std::{collections::HashSet, time::Duration};
 
 use callboard::{
-    ActionResult,
-    workflow::{Signal, Workflow, WorkflowRef, WorkflowType},
+    ActionResult, RetryPolicy,
+    workflow::{Signal, StepContext, Workflow, WorkflowRef, WorkflowType},
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
@@ -21,6 +21,12 @@ struct Charge {
 
 #[derive(Serialize, Deserialize)]
 struct Renamed {
+    id: Option<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Omitted {
+    #[serde(skip_serializing_if = "Option::is_none")]
     id: Option<String>,
 }
 
@@ -83,8 +89,27 @@ async fn a_renamed_field_of_a_stored_result_is_reported() {
         renamed.starts_with("FIELD_NOT_RESTORED") && renamed.contains("charge_id"),
         "{renamed}"
     );
+    assert_eq!(after(charging::<Omitted>()).await, renamed);
     assert_eq!(after(charging::<Aliased>()).await, "");
     assert_eq!(after(charging::<Extended>()).await, "");
+}
+
+#[tokio::test]
+async fn a_renamed_field_of_a_checkpoint_is_reported() {
+    async fn flow<T: Serialize + DeserializeOwned>(wf: Workflow<'_>, _: Value) -> ActionResult {
+        let copy = |_| async {
+            let step = StepContext::current()?;
+            step.heartbeat(&json!({"charge_id": "c1"}))?;
+            step.checkpoint::<T>()?.map(drop).ok_or("the first attempt fails".into())
+        };
+        wf.signal(GO).await?;
+        Ok(wf.step("copy", copy).retry(RetryPolicy { pause_ms: 1, ..<_>::default() }).await?)
+    }
+    let first = || WorkflowType::new(FLOW, flow::<Charge>);
+    let of = |workflow| warnings(first(), workflow, [json!(0), json!(0)]);
+    let renamed = of(WorkflowType::new(FLOW, flow::<Renamed>)).await;
+    assert!(renamed.starts_with(r#"FIELD_NOT_RESTORED: the checkpoint of "copy""#), "{renamed}");
+    assert_eq!(of(WorkflowType::new(FLOW, flow::<Extended>)).await, "");
 }
 
 #[tokio::test]
@@ -118,6 +143,7 @@ async fn a_renamed_field_of_an_input_or_a_signal_is_reported_only_after_a_deploy
     let cases = [
         (typed::<Extended, Charge>(), typed::<Renamed, Charge>(), Some("the input has")),
         (typed::<Renamed, Charge>(), typed::<Renamed, Renamed>(), Some(r#"the signal "charged""#)),
+        (typed::<Extended, Charge>(), typed::<Omitted, Charge>(), Some("the input has")),
         (typed::<Renamed, Renamed>(), typed::<Renamed, Renamed>(), None),
     ];
     let charge = json!({"agent": "never read", "charge_id": "c1"});

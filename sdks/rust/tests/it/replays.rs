@@ -336,3 +336,40 @@ async fn a_foreign_event_next_to_an_unordered_step_only_causes_a_warning() {
     assert_eq!(timeout(Duration::from_mins(1), run.run(&())).await.unwrap().unwrap(), 7);
     assert!(run.details().await.unwrap().warnings[0].message.contains("woke the function"));
 }
+
+#[tokio::test]
+async fn merged_channels_keep_their_order_however_often_a_step_is_polled() {
+    const MERGE: WorkflowRef<u32, bool> = WorkflowRef::json("Merge");
+    async fn flow(wf: Workflow<'_>, yields: u32) -> ActionResult<bool> {
+        let (mail, mails) = futures::channel::mpsc::unbounded();
+        let (text, texts) = futures::channel::mpsc::unbounded();
+        let produce = async {
+            let load = |_| async move {
+                for _ in 0..yields {
+                    sleep(Duration::from_millis(1)).await;
+                }
+                Ok(())
+            };
+            wf.step("load", load).await?;
+            mail.unbounded_send(1)?;
+            text.unbounded_send(2)?;
+            drop((mail, text));
+            ActionResult::Ok(())
+        };
+        let merge = futures::stream::select(mails, texts).collect::<Vec<u32>>();
+        let (produced, order) = futures::join!(produce, merge);
+        produced?;
+        let first = wf.step("send", |_| async { Ok(order.clone()) }).await?;
+        wf.sleep("replay", DAY).await?;
+        Ok(first == order)
+    }
+    let node = start(host(log()).workflow(WorkflowType::new(MERGE, flow))).await;
+    let runs: Vec<_> = (0..8).map(|it| node.client().workflow(MERGE, &it.to_string())).collect();
+    for (run, yields) in runs.iter().zip(0..) {
+        run.start(&yields).await.unwrap();
+    }
+    node.advance(2 * DAY).await.unwrap();
+    for run in runs {
+        assert!(run.result().await.unwrap());
+    }
+}

@@ -206,7 +206,7 @@ async fn a_parent_reads_the_error_data_of_its_childs_step() {
     struct Declined {
         amount: u32,
     }
-    #[derive(Deserialize)]
+    #[derive(Serialize, Deserialize)]
     struct Other {}
 
     async fn flow(wf: Workflow<'_>, amount: u32) -> ActionResult<u32> {
