@@ -363,11 +363,15 @@ async fn merged_channels_keep_their_order_however_often_a_step_is_polled() {
         wf.sleep("replay", DAY).await?;
         Ok(first == order)
     }
-    let node = start(host(log()).workflow(WorkflowType::new(MERGE, flow))).await;
-    let runs: Vec<_> = (0..8).map(|it| node.client().workflow(MERGE, &it.to_string())).collect();
+    let merging = || host(log()).workflow(WorkflowType::new(MERGE, flow));
+    let mut node = start(merging()).await;
+    let client = node.client().clone();
+    let runs: Vec<_> = (0..8).map(|it| client.workflow(MERGE, &it.to_string())).collect();
     for (run, yields) in runs.iter().zip(0..) {
         run.start(&yields).await.unwrap();
     }
+    node.settle().await.unwrap();
+    node.deploy(merging()).await.unwrap();
     node.advance(2 * DAY).await.unwrap();
     for run in runs {
         assert!(run.result().await.unwrap());
