@@ -11,8 +11,10 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
+from uuid import uuid4
 
 import pytest
+from pydantic import BaseModel, model_validator
 
 from callboard import CallError, RetryPolicy, Signal, Workflow, errorchanges, workflow
 from callboard.testing import TestNode
@@ -40,6 +42,37 @@ class Charge:
 class Renamed:
     id: str = ""
     note: str = ""
+
+
+@dataclass
+class Ticket:
+    id: str = ""
+
+    def __post_init__(self) -> None:
+        self.id = self.id or uuid4().hex
+
+
+class TicketModel(BaseModel):
+    id: str = ""
+
+    @model_validator(mode="after")
+    def generate_id(self) -> TicketModel:
+        self.id = self.id or uuid4().hex
+        return self
+
+
+@pytest.mark.parametrize("kind", [Ticket, TicketModel])
+async def an_id_that_the_class_of_an_input_generates_is_reported(kind: type) -> None:
+    async def flow(wf: Workflow, _: Any) -> None:
+        await wf.now("now")
+
+    flow.__annotations__["_"] = kind
+    async with TestNode(workflow(flow)) as node:
+        runs = [WorkflowDef[Any, None]("flow").ref(node.client, key) for key in "ab"]
+        await runs[0].run({})
+        await runs[1].run({"id": "sent"})
+        assert (await _warnings(runs[0])).startswith("UNSTABLE_DEFAULT: the field Ticket")
+        assert not await _warnings(runs[1])
 
 
 @pytest.mark.parametrize("deployed", [Charge, Renamed])

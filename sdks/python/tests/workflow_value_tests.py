@@ -203,6 +203,23 @@ def a_set_has_the_same_order_in_every_process() -> None:
         assert "".join(codec.decode(codec.encode(once))) == "abcdefgh"
 
 
+def a_set_keeps_its_order_when_it_is_combined_or_emptied() -> None:
+    codec = StepCodec(set[str])
+    letters = codec.decode(codec.encode(set("hgfedcba")))
+    assert "".join(letters - {"a"}) == "bcdefgh"
+    assert "".join({"i"} | letters.copy()) == "abcdefghi"
+    assert "".join(letters.intersection("hgfedc")) == "cdefgh"
+    assert "".join(letters.pop() for _ in range(8)) == "abcdefgh"
+    with pytest.raises(KeyError):
+        letters.pop()
+
+
+def a_result_that_needs_its_declared_type_is_not_read_without_it() -> None:
+    with pytest.raises(PayloadError, match="returns="):
+        StepCodec().decode(StepCodec(dict[int, int]).encode({7: 3}))
+    assert StepCodec().decode(StepCodec(dict[str, int]).encode({"7": 3})) == {"7": 3}
+
+
 class Team(BaseModel):
     members: set[str]
 

@@ -158,6 +158,31 @@ async def changed_receiver(wf: Workflow) -> None:
     await asyncio.gather(*(wf.step("pay", cart.pay) for cart in carts))
 
 
+async def changed_through_closure(wf: Workflow) -> None:
+    cart = Cart()
+    await wf.step("pay", lambda: cart.pay())
+
+
+async def changed_variable(wf: Workflow) -> None:
+    total = 0
+
+    def count() -> None:
+        nonlocal total
+        total += 1
+
+    await wf.step("count", count)
+
+
+async def harmless_closures(wf: Workflow) -> None:
+    cart, service = Cart(), SERVICE
+
+    async def quote(name: str) -> None:
+        await wf.step(name, lambda: (cart.quote(), wf.attempt.number))
+        cart.pay()
+
+    await asyncio.gather(quote("a"), quote("b"), wf.step("pay", lambda: service.pay()))
+
+
 async def harmless_receivers(wf: Workflow) -> None:
     cart, service = Cart(), SERVICE
 
@@ -259,6 +284,9 @@ WARNINGS = {
     failed_cleanup: "UNREAD_EXCEPTION: .*'r/loser/book'.*",
     collected_errors: "",
     changed_receiver: "ARGUMENTS_CHANGED: .*'pay' has changed its Cart.*",
+    changed_through_closure: "ARGUMENTS_CHANGED: .*'pay' has changed a captured variable.*",
+    changed_variable: "ARGUMENTS_CHANGED: .*'count' has changed a captured variable.*",
+    harmless_closures: "",
     harmless_receivers: "",
     excluded_field: "FIELD_NOT_STORED: .*'quote'.*Quote.cost,.*",
     private_field: "FIELD_NOT_STORED(?!.*secret).*Quote._source,.*",

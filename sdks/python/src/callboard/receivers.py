@@ -1,4 +1,5 @@
-"""Notices a step such as `wf.step("pay", cart.pay)` that changes an object of the function.
+"""Notices a step such as `wf.step("pay", cart.pay)` that changes an object of the function, also
+through a closure.
 
 The step cannot get a copy, because the object may be a client or a service.
 """
@@ -13,6 +14,7 @@ import sys
 from collections import deque
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
+from types import CellType, FrameType, FunctionType
 from typing import Any
 
 from google.protobuf.message import Message
@@ -44,10 +46,15 @@ class Receivers:
     def watch(self, name: str, body: object) -> Iterator[None]:
         """Watches the function's objects that are bound to the body of a step."""
         bound = _bound_objects(body)
-        if bound and len(self._watches) < WATCHED_STEPS_MAX:
-            variables, shared = _variables()
-            own = set(map(id, _reachable(variables, shared)))
-            if objects := [one for one in bound if id(one) in own and id(one) not in shared]:
+        cells = _cells(body)
+        if (bound or cells) and len(self._watches) < WATCHED_STEPS_MAX:
+            frames = _frames()
+            variables, shared = _variables(frames)
+            own = set(map(id, _reachable(variables, shared))) if bound else set()
+            objects = [one for one in bound if id(one) in own and id(one) not in shared]
+            local_names = {it for frame in frames for it in frame.f_code.co_cellvars}
+            objects += [cell for it, cell in cells.items() if it in local_names]
+            if objects:
                 self._watches[name] = _Watch(objects, shared)
         try:
             yield
@@ -64,9 +71,11 @@ class Receivers:
         for name, watch in self._watches.items():
             before, after = watch.content, _reachable(watch.objects, watch.shared)
             if before and (len(before) != len(after) or not all(map(_is_same, before, after))):
+                kind = type(watch.objects[0])
+                subject = "a captured variable" if kind is CellType else f"its {kind.__name__}"
                 return (
-                    f"the step {name!r} has changed its {type(watch.objects[0]).__name__}, which "
-                    "a replay does not repeat; return the new value from the step"
+                    f"the step {name!r} has changed {subject}, which a replay does not repeat; "
+                    "return the new value from the step"
                 )
         return None
 
@@ -74,16 +83,33 @@ class Receivers:
 def _bound_objects(body: Any) -> list[object]:
     if isinstance(body, functools.partial):
         return [*_bound_objects(body.func), *body.args, *body.keywords.values()]
+    if _is_own_function(body):
+        return list(body.__defaults__ or ())
     return [body.__self__] if hasattr(body, "__self__") else []
 
 
-def _variables() -> tuple[list[object], set[int]]:
-    """Returns the local variables of the running task and its creators, and the shared objects."""
+def _cells(body: Any) -> dict[str, CellType]:
+    if not _is_own_function(body):
+        return {}
+    return dict(zip(body.__code__.co_freevars, body.__closure__ or (), strict=True))
+
+
+def _is_own_function(body: Any) -> bool:
+    """The adapters of this package restore what their steps change."""
+    return isinstance(body, FunctionType) and not str(body.__module__).startswith(f"{__package__}.")
+
+
+def _frames() -> list[FrameType]:
+    """Returns the application's frames of the running task and its creators."""
     frames = foreignwaits.running_frames()
     task = current_branch()
     while task is not None and (task := task.creator) is not None:
         frames = foreignwaits.task_frames(task) + frames
-    frames = [frame for frame in frames if frame.f_globals.get("__package__") != __package__]
+    return [frame for frame in frames if frame.f_globals.get("__package__") != __package__]
+
+
+def _variables(frames: list[FrameType]) -> tuple[list[object], set[int]]:
+    """Returns the local variables, and the ids of the shared objects."""
     shared = {id(value) for frame in frames for value in list(frame.f_globals.values())}
     for outermost in frames[:1]:
         shared.update(id(outermost.f_locals.get(name)) for name in outermost.f_code.co_freevars)
@@ -105,6 +131,8 @@ def _reachable(roots: list[object], shared: set[int]) -> list[object]:
 def _parts(value: Any) -> Iterable[object]:
     if isinstance(value, (dict, list, tuple, set, deque)):
         return itertools.chain([len(value)], value.values() if isinstance(value, dict) else value)
+    if isinstance(value, CellType):
+        return [value.cell_contents]
     if isinstance(value, Message):
         return [value.SerializeToString(deterministic=True)]
     if type(value).__module__.partition(".")[0] in sys.stdlib_module_names:

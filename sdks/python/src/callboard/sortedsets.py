@@ -5,16 +5,44 @@ from __future__ import annotations
 import dataclasses
 import enum
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from datetime import datetime, timedelta
 from numbers import Number
-from typing import Any
+from typing import Any, TypeVar
 from uuid import UUID
 
 _JSON_SCALARS = frozenset({str, int, float, bool, type(None)})
+_COMBINING_METHODS = (
+    *("copy", "union", "intersection", "difference", "symmetric_difference"),
+    *(f"__{side}{name}__" for name in ("or", "and", "sub", "xor") for side in ("", "r")),
+)
+
+_S = TypeVar("_S", bound=type)
 
 
+def _keeps_order(kind: _S) -> _S:
+    """Makes the copies and combinations of a set instances of its class."""
+
+    def wrap(name: str) -> Callable[..., Any]:
+        def method(self: Any, *others: Any) -> Any:
+            result = getattr(kind.__mro__[1], name)(self, *others)
+            return result if result is NotImplemented else kind(result)
+
+        return method
+
+    for name in _COMBINING_METHODS:
+        setattr(kind, name, wrap(name))
+    return kind
+
+
+@_keeps_order
 class _SortedSet(set[Any]):
+    def pop(self) -> Any:
+        if not self:
+            return super().pop()
+        self.remove(first := min(super().__iter__(), key=repr))
+        return first
+
     def __iter__(self) -> Iterator[Any]:
         return iter(sorted(super().__iter__(), key=repr))
 
@@ -22,6 +50,7 @@ class _SortedSet(set[Any]):
         return f"{{{', '.join(map(repr, self))}}}" if self else "set()"
 
 
+@_keeps_order
 class _SortedFrozenSet(frozenset[Any]):
     def __iter__(self) -> Iterator[Any]:
         return iter(sorted(super().__iter__(), key=repr))

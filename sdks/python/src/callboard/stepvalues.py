@@ -34,6 +34,8 @@ IGNORED_FIELDS_MAX = 32
 _TYPES = "$pythonTypes"
 #: With this content type, a host of 0.2.0 blocks the run instead of misreading the wrapper.
 _WRAPPER_TYPE = "application/x.callboard+json"
+#: The content type of JSON that only a declared type can restore, such as the value of an enum.
+_DECLARED_TYPE = f"{JSON}; python-type=declared"
 
 
 class StepCodec:
@@ -77,6 +79,12 @@ class StepCodec:
         if codec.content_type == PROTOBUF and payload.data == b"null":
             return None
         stored: Any = jsontext.loads(payload.data) if _TYPES.encode() in payload.data else None
+        has_details = _has_types(stored) and isinstance(stored[_TYPES], dict)
+        if not self._is_declared and (has_details or payload.content_type == _DECLARED_TYPE):
+            raise PayloadError(
+                "the result was stored for a declared type, which the step no longer has; give "
+                "its function a return annotation, or pass `returns=`"
+            )
         if not _has_types(stored):
             value = codec.decode(payload)
             return with_stable_order(value) if self._is_declared else value
@@ -113,7 +121,11 @@ class StepCodec:
         except PayloadError:  # Corrected code can read the result without repeating the step.
             return payload
         details = valuedetails.find(value, decoded, typedvalues.split, payload.data)
-        return _wrap(details, jsontext.loads(payload.data)) if details else payload
+        if details:
+            return _wrap(details, jsontext.loads(payload.data))
+        if not _is_plain(decoded):
+            payload.content_type = _DECLARED_TYPE
+        return payload
 
 
 def describe_ignored(codec: Codec[Any], payload: Payload, value: object, subject: str) -> list[str]:
@@ -157,7 +169,10 @@ def _unwrap(payload: Payload) -> object:
 
 
 def _is_plain(value: object) -> bool:
-    return typedvalues.split(value)[1] is None
+    try:
+        return typedvalues.split(value)[1] is None
+    except TypeError:
+        return False
 
 
 def _has_ordered_dict(value: object) -> bool:

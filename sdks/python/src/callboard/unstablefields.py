@@ -7,6 +7,7 @@ import functools
 from collections.abc import Callable, Iterable, Iterator
 from datetime import date
 from typing import Any, NamedTuple
+from uuid import UUID
 
 from .valuedetails import COMPARED_TYPES, is_model, parts_of
 
@@ -22,17 +23,24 @@ class _Fields(NamedTuple):
     generated: tuple[str, ...] = ()
     #: The fields that a model's JSON lacks.
     hidden: tuple[str, ...] = ()
+    #: True if the class runs its own code after decoding, which may generate any field.
+    has_hooks: bool = False
 
 
 def find_generated(value: object, decode: Callable[[], object]) -> str | None:
     """Names a field whose default differs when the value is decoded again."""
     decode = functools.cache(decode)
     for path, record in _records(value, ()):
-        for name in _fields_of(record.__class__).generated:
+        fields = _fields_of(record.__class__)
+        for name in fields.generated:
             is_unset = is_model(record) and name not in record.model_fields_set
             # Today's date changes only in a later replay.
             is_today = is_unset and isinstance(getattr(record, name, None), date)
             if is_today or _differs(record, _at(decode(), path), name):
+                return f"{type(record).__name__}.{name}"
+        for name in (*parts_of(record), *fields.hidden) if fields.has_hooks else ():
+            is_scalar = isinstance(getattr(record, name, None), (*COMPARED_TYPES, UUID))
+            if is_scalar and _differs(record, _at(decode(), path), name):
                 return f"{type(record).__name__}.{name}"
     return None
 
@@ -82,11 +90,13 @@ def find_renamed(stored: object, current: object) -> Iterator[str]:
 def _fields_of(kind: Any) -> _Fields:
     if dataclasses.is_dataclass(kind):
         factories = {field.name: field.default_factory for field in dataclasses.fields(kind)}
-        return _Fields(_generated(factories))
+        return _Fields(_generated(factories), has_hooks=hasattr(kind, "__post_init__"))
     fields = kind.model_fields
     excluded = (name for name, field in fields.items() if field.exclude)
     factories = {name: field.default_factory for name, field in fields.items()}
-    return _Fields(_generated(factories), (*excluded, *kind.__private_attributes__))
+    validators = kind.__pydantic_decorators__
+    hooks = (kind.__pydantic_post_init__, validators.model_validators, validators.field_validators)
+    return _Fields(_generated(factories), (*excluded, *kind.__private_attributes__), any(hooks))
 
 
 def _generated(factories: dict[str, Any]) -> tuple[str, ...]:
