@@ -191,6 +191,7 @@ def test_no_attempt_starts_beside_one_that_has_timed_out(app):
     run = app.start(step("a", ms=3000, timeout_ms=200, pause_ms=1, value=1))
     assert run.result() == [1]
     assert run.names() == ["a"]
+    assert "RESULT_AFTER_TIMEOUT" in [it["reason"] for it in run.call("status")["warnings"]]
 
 
 def test_the_next_attempt_receives_the_checkpoint(app, key):

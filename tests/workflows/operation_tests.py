@@ -6,6 +6,7 @@ import processes
 from processes import Node, eventually, request
 from programs import (
     DAY,
+    THROW,
     call,
     child,
     limit,
@@ -142,3 +143,10 @@ def test_a_rollout_assigns_runs_and_old_runs_fall_back_to_their_version(own):
     old.signal("go")
     assert old.call("result") == [[1], None]
     assert old.names() == ["old"]
+    assert not old.call("status").get("warnings")
+
+    buggy = own.start(version(v1=[step("old", value=1)], v2=[THROW]))
+    assert buggy.result() == [[1]]
+    [warning] = buggy.call("status")["warnings"]
+    assert warning["reason"] == "VERSION_SKIPPED"
+    assert "EXCEPTION" in warning["message"]

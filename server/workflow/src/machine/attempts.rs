@@ -190,6 +190,9 @@ impl Attempts {
         if report.outcome.is_none() {
             state.stragglers.add_running(cx, &state.token, &mut state.waiting.0[at]);
         }
+        if attempt.grace_ms == Some(0) {
+            reports::warn_of_overdue_result(cx, state, at, &report);
+        }
         let report = if attempt.grace_ms.is_some() { reports::after_stop(report) } else { report };
         reports::apply(cx, &mut state.waiting, at, report, attempt.retry.as_ref());
     }

@@ -7,12 +7,13 @@ use callboard_proto::{
 use callboard_types::{ErrorKind, host_settings::RetryPolicy};
 
 use super::{
+    lifecycle::warn,
     operations::{Operations, Outcome},
     request::retry_policy,
 };
 use crate::{
     context::{Context, Count},
-    state::Blocked,
+    state::{Blocked, RunState},
     value::{Failure, Value},
 };
 
@@ -24,6 +25,24 @@ pub(super) fn after_stop(report: StepReport) -> StepReport {
     match report.outcome {
         Some(step_report::Outcome::Error(_)) => StepReport::default(),
         _ => report,
+    }
+}
+
+/// The body of an attempt that has timed out may have caught its abort, and returned before its work was done.
+pub(super) fn warn_of_overdue_result(
+    cx: &mut Context<'_>,
+    state: &mut RunState,
+    at: usize,
+    report: &StepReport,
+) {
+    let pending = &state.waiting.0[at];
+    if pending.stop.is_none() && matches!(report.outcome, Some(step_report::Outcome::Value(_))) {
+        let text = format!(
+            "the step {:?} has returned a result after its timeout had aborted it, and the run uses that result. If its code \
+             catches the abort, it must raise an error instead; otherwise, increase the timeout",
+            pending.name
+        );
+        warn(cx, state, "RESULT_AFTER_TIMEOUT", text);
     }
 }
 

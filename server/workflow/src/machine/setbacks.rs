@@ -2,7 +2,7 @@
 
 use callboard_types::{Tick, shard::key_hash};
 
-use super::ending::End;
+use super::{ending::End, lifecycle::warn};
 use crate::{
     context::Context,
     state::{Blocked, RunState},
@@ -65,7 +65,24 @@ impl Setbacks {
         }
         self.is_rerouted = cx.has_other_hosts && !self.is_rerouted;
         cx.changes.avoid_host = self.is_rerouted;
-        if self.is_rerouted { End::Yielded } else { end }
+        if !self.is_rerouted {
+            return end;
+        }
+        if let End::Blocked(blocked) = &end {
+            warn_of_fallback(cx, state, &blocked.reason);
+        }
+        End::Yielded
+    }
+}
+
+/// An old run is meant to return to its own code. After a bug, however, a run silently lacks the new version's changes.
+fn warn_of_fallback(cx: &mut Context<'_>, state: &mut RunState, reason: &str) {
+    if !matches!(reason, "CODE_CHANGED" | "ARGUMENTS_CHANGED" | "VALUE_NOT_RESTORED") {
+        let text = format!(
+            "one version of the code could not continue the run ({reason}), so the node has tried another version; \
+             `callboard failures` has the cause"
+        );
+        warn(cx, state, "VERSION_SKIPPED", text);
     }
 }
 

@@ -218,6 +218,9 @@ fn on_straggler(
     let is_undecided =
         |at: &usize| report.outcome.is_some() && state.waiting.0[*at].state == Phase::Interrupted;
     if let Some(at) = operation.filter(|at| has_result || is_undecided(at)) {
+        if state.waiting.0[at].last_error.starts_with(ErrorKind::StepTimedOut.reason()) {
+            reports::warn_of_overdue_result(cx, state, at, &report);
+        }
         reports::apply(cx, &mut state.waiting, at, report, update.retry.as_ref());
     } else if (may_compensate || has_result) && update.token == state.token {
         let value = match report.outcome {
