@@ -39,6 +39,20 @@ internal static class WorkflowValueTests
         Contains("The checkpoint of the step copy has the field amount", await WarningsAsync(node));
     }
 
+    public static async Task AReplayThatCapturesAnotherValueWarns()
+    {
+        static Task PayAsync(WorkflowContext wf, string name, Quote quote) => wf.StepAsync(name, _ => (Task)Task.FromResult(quote));
+        var executions = 0;
+        await using var node = await StartAsync(async (wf, _) =>
+        {
+            await PayAsync(wf, "same", new(4200, true));
+            await PayAsync(wf, "other", new(executions++, true));
+            return "";
+        });
+        await Run(node).ResultAsync();
+        Contains("the step \"other\" has captured other values", await WarningsAsync(node));
+    }
+
     public static async Task ARenamedFieldOfAChildsResultWarns()
     {
         var child = new WorkflowRef<string, Renamed>(nameof(Quoter));

@@ -48,6 +48,14 @@ defmodule Callboard.WorkflowTest do
       sleep!(wf, :pause, Duration.new!(day: 1))
     end
 
+    def run(wf, "random") do
+      for {name, id} <- [same: 7, other: System.unique_integer()],
+          do: step!(wf, name, fn -> id end)
+
+      notify({:running, self()})
+      signal!(wf, :approved)
+    end
+
     def run(wf, "offline") do
       opts = [retry: [attempts_max: 1], undo: fn -> notify(:undone) end]
       step!(wf, :pay, fn -> {:error, :econnrefused} end, opts)
@@ -92,6 +100,17 @@ defmodule Callboard.WorkflowTest do
   test "the error of a linked task fails the run" do
     assert {:error, %Error{reason: "REFUSED"}} = Run.run({Flow, "r"}, "failing task")
     assert_received {:undo, 1}
+  end
+
+  test "a replay that captures another value warns" do
+    {:ok, _started} = Run.start({Flow, "r"}, "random")
+    assert_receive {:running, function}
+    Process.monitor(function)
+    assert_receive {:DOWN, _monitor, :process, ^function, _reason}
+    :ok = Run.signal({Flow, "r"}, :approved)
+    {:ok, _result} = Run.result({Flow, "r"})
+    assert {:ok, %{"warnings" => [%{"message" => message}]}} = Run.status({Flow, "r"})
+    assert message =~ ~s(the step "other" has captured other values)
   end
 
   test "a compensation may take no arguments" do

@@ -10,13 +10,14 @@ import sys
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, TypedDict
 from uuid import uuid4
 
 import pytest
 from pydantic import BaseModel, model_validator
 
 from callboard import CallError, RetryPolicy, Signal, Workflow, errorchanges, workflow
+from callboard.stepvalues import StepCodec
 from callboard.testing import TestNode
 from callboard.workflowdef import WorkflowDef
 from real_node import binary
@@ -42,6 +43,16 @@ class Charge:
 class Renamed:
     id: str = ""
     note: str = ""
+
+
+class Draft(TypedDict, total=False):
+    id: str
+
+
+def a_renamed_optional_key_is_found() -> None:
+    codec = StepCodec(list[Draft])
+    stored = StepCodec(list[Charge]).encode([Charge("c1")])
+    assert "charge_id" in codec.renamed_fields(stored, codec.decode(stored))
 
 
 @dataclass

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import inspect
 import re
+import uuid
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from datetime import timedelta
@@ -173,6 +175,15 @@ async def changed_variable(wf: Workflow) -> None:
     await wf.step("count", count)
 
 
+async def captured_random_value(wf: Workflow) -> None:
+    order = uuid.uuid4()
+    await wf.step("book", lambda: str(order))
+
+
+async def partial_of_a_random_value(wf: Workflow) -> None:
+    await wf.step("book", functools.partial(str, object=uuid.uuid4().hex))
+
+
 async def harmless_closures(wf: Workflow) -> None:
     cart, service = Cart(), SERVICE
 
@@ -286,6 +297,8 @@ WARNINGS = {
     changed_receiver: "ARGUMENTS_CHANGED: .*'pay' has changed its Cart.*",
     changed_through_closure: "ARGUMENTS_CHANGED: .*'pay' has changed a captured variable.*",
     changed_variable: "ARGUMENTS_CHANGED: .*'count' has changed a captured variable.*",
+    captured_random_value: 'ARGUMENTS_CHANGED: .*"book" has captured other values.*',
+    partial_of_a_random_value: 'ARGUMENTS_CHANGED: .*"book" has captured other values.*',
     harmless_closures: "",
     harmless_receivers: "",
     excluded_field: "FIELD_NOT_STORED: .*'quote'.*Quote.cost,.*",

@@ -152,6 +152,9 @@ pub struct Entry {
     /// The fingerprint of a step's arguments.
     #[serde(skip_serializing_if = "is_default")]
     pub arguments: String,
+    /// The fingerprint of the values that a step's code has captured.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) captured: String,
     /// The idempotency key of a step that has a compensation. A fork could not derive it.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) key: String,

@@ -5,6 +5,7 @@
 
 mod asked;
 mod attempts;
+mod captured;
 mod catch_up;
 mod checkpoints;
 mod commands;

@@ -165,6 +165,8 @@ pub struct Pending {
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) arguments: String,
     #[serde(skip_serializing_if = "is_default")]
+    pub(crate) captured: String,
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) ordered: bool,
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) after_error: u64,
@@ -202,6 +204,7 @@ impl Pending {
             abandoned: self.stop == Some(Stop::Abandoned),
             repeatable: self.repeatable && event == Event::Ended,
             arguments: self.arguments.clone(),
+            captured: self.captured.clone(),
             ordered: self.ordered,
             after_error: self.after_error,
             precedes_error: self.precedes_error,

@@ -77,6 +77,8 @@ struct StepOperation {
     /// The step's arguments, or a digest of them. A replay with other arguments blocks the run.
     #[serde(default, deserialize_with = "Value::present")]
     arguments: Option<Value>,
+    /// "SHAPE:VALUES", with digests of the variables that the step's code captures.
+    captured: Option<String>,
 }
 
 /// The outcome of a step's attempt. It is empty if the attempt succeeded without a value.
@@ -321,6 +323,7 @@ impl From<StepOperation> for proto::StepOperation {
             timeout_ms: from.timeout_ms.unwrap_or_default(),
             limit: from.limit.map(Into::into),
             arguments: from.arguments.map(Into::into),
+            captured: from.captured.unwrap_or_default(),
             ..Self::default()
         }
     }

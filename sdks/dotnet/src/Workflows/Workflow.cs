@@ -94,9 +94,10 @@ public sealed record StepAttempt(int Number, string IdempotencyKey, Cancellation
 /// <param name="Limit">The limit from which each attempt needs a permit.</param>
 public sealed record StepOptions(RetryAttribute? Retry = null, TimeSpan? Timeout = null, FlowLimit? Limit = null)
 {
-    internal object Describe(JsonElement arguments) => new
+    internal object Describe(JsonElement arguments, string? captured) => new
     {
         Arguments = arguments,
+        Captured = captured,
         Retry = Retry is null ? null : new { Retry.AttemptsMax, Retry.PauseMs, Retry.PauseMaxMs, Retry.Reasons },
         TimeoutMs = Timeout is null ? 0 : Math.Max(Times.DelayMs(Timeout), 1),
         Limit = Limit?.Describe(),

@@ -52,12 +52,12 @@ public sealed class WorkflowContext
     /// <summary>Runs the body until it succeeds or its retries end, and stores its result.</summary>
     public Task<T> StepAsync<T>(
         string name, Func<StepAttempt, Task<T>> body, Func<Maybe<T>, StepAttempt, Task>? undo = null, StepOptions? options = null) =>
-        RunStepAsync(name, default, body, undo, options);
+        RunStepAsync(name, default, body, body, undo, options);
 
     /// <summary>Runs a step with an argument. The journal keeps its fingerprint, and a replay with another argument blocks the run.</summary>
     public Task<T> StepWithAsync<TArgument, T>(
         string name, TArgument argument, Func<TArgument, StepAttempt, Task<T>> body, Func<Maybe<T>, StepAttempt, Task>? undo = null, StepOptions? options = null) =>
-        RunStepAsync(name, _execution.Requests.IsExtended ? StepValues.Digest(argument) : default,
+        RunStepAsync(name, _execution.Requests.IsExtended ? StepValues.Digest(argument) : default, body,
             StepArguments.Bind(argument, body, () => _execution.Requests.Guard.OnChangedArgument(Prefix + name)), undo, options);
 
     /// <summary>Runs a step that has an argument, but no result.</summary>
@@ -67,7 +67,7 @@ public sealed class WorkflowContext
 
     /// <summary>Runs a step that has no result.</summary>
     public Task StepAsync(string name, Func<StepAttempt, Task> body, Func<StepAttempt, Task>? undo = null, StepOptions? options = null) =>
-        StepAsync<object?>(name, attempt => NoResult(body(attempt)), undo is null ? null : (_, attempt) => undo(attempt), options);
+        RunStepAsync<object?>(name, default, body, attempt => NoResult(body(attempt)), undo is null ? null : (_, attempt) => undo(attempt), options);
 
     /// <summary>Waits for a duration.</summary>
     public Task SleepAsync(string name, TimeSpan duration) => RequestAsync(name, "sleep", new { DurationMs = Times.DelayMs(duration) });
@@ -206,11 +206,12 @@ public sealed class WorkflowContext
     }
 
     private async Task<T> RunStepAsync<T>(
-        string name, JsonElement arguments, Func<StepAttempt, Task<T>> body, Func<Maybe<T>, StepAttempt, Task>? undo, StepOptions? options)
+        string name, JsonElement arguments, Delegate lambda, Func<StepAttempt, Task<T>> body, Func<Maybe<T>, StepAttempt, Task>? undo, StepOptions? options)
     {
         Task Compensate(UndoOrder order) => Root.StepAsync(order.Name, attempt => undo(order.Result<T>(), attempt with { StepKey = order.StepKey }));
         Task<object> Attempt(AttemptOrder order) => _execution.NewAttempt(Prefix + name, order).RunAsync(body);
-        var step = NewOperation(name, "step", (options ?? new()).Describe(arguments)) with { Attempt = Attempt };
+        var captured = _execution.Requests.IsExtended ? CapturedValues.Describe(lambda) : null;
+        var step = NewOperation(name, "step", (options ?? new()).Describe(arguments, captured)) with { Attempt = Attempt };
         return Restore<T>("step", step.Name, (await _execution.RequestAsync(step, undo is null ? null : Compensate)).Value);
     }
 

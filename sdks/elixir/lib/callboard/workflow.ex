@@ -84,6 +84,7 @@ defmodule Callboard.Workflow do
 
     step = Definition.manifest(settings, [:retry, :timeout, :limit])
     step = if own[:args], do: Map.put(step, :arguments, Arguments.digest!(args)), else: step
+    step = Map.merge(step, Arguments.captured(body))
     undo = own[:undo] && (&undo_step(wf, &1, own))
     full_name = "#{wf.prefix}#{name}"
     label = "the step #{inspect(full_name)} of the run #{inspect(wf.id)}"

@@ -708,7 +708,10 @@ type StepOperation struct {
 	MayBeEager bool `protobuf:"varint,8,opt,name=may_be_eager,json=mayBeEager,proto3" json:"may_be_eager,omitempty"`
 	// For a step with a single attempt, a random text of at most 64 bytes that no other request has; see
 	// StepUpdate.unstarted.
-	Nonce         string `protobuf:"bytes,9,opt,name=nonce,proto3" json:"nonce,omitempty"`
+	Nonce string `protobuf:"bytes,9,opt,name=nonce,proto3" json:"nonce,omitempty"`
+	// "SHAPE:VALUES", with a digest of the variables that the step's code captures, and one of their values. A replay of the
+	// same build gets a warning if only the values differ.
+	Captured      string `protobuf:"bytes,10,opt,name=captured,proto3" json:"captured,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -802,6 +805,13 @@ func (x *StepOperation) GetMayBeEager() bool {
 func (x *StepOperation) GetNonce() string {
 	if x != nil {
 		return x.Nonce
+	}
+	return ""
+}
+
+func (x *StepOperation) GetCaptured() string {
+	if x != nil {
+		return x.Captured
 	}
 	return ""
 }
@@ -2032,7 +2042,7 @@ const file_callboard_host_v1_workflow_proto_rawDesc = "" +
 	"\x06reason\x18\x01 \x01(\t\x12\x0f\n" +
 	"\amessage\x18\x02 \x01(\t\x12\x0e\n" +
 	"\x06blocks\x18\x03 \x01(\b\"\x0f\n" +
-	"\rWorkflowEmpty\"\xaa\x02\n" +
+	"\rWorkflowEmpty\"\xbc\x02\n" +
 	"\rStepOperation\x12-\n" +
 	"\x05retry\x18\x01 \x01(\v2\x1e.callboard.type.v1.RetryPolicy\x12\x12\n" +
 	"\n" +
@@ -2043,7 +2053,9 @@ const file_callboard_host_v1_workflow_proto_rawDesc = "" +
 	"\targuments\x18\x06 \x01(\v2\x1a.callboard.type.v1.Payload\x12\x15\n" +
 	"\rsends_updates\x18\a \x01(\b\x12\x14\n" +
 	"\fmay_be_eager\x18\b \x01(\b\x12\r\n" +
-	"\x05nonce\x18\t \x01(\t\"\xb7\x01\n" +
+	"\x05nonce\x18\t \x01(\t\x12\x10\n" +
+	"\bcaptured\x18\n" +
+	" \x01(\t\"\xb7\x01\n" +
 	"\n" +
 	"StepReport\x12+\n" +
 	"\x05value\x18\x01 \x01(\v2\x1a.callboard.type.v1.PayloadH\x00\x12-\n" +

@@ -97,7 +97,7 @@ def restore(
             execution.warn("VALUE_NOT_RESTORED", f"{finding}; {advice}")
         raise
     if detector is not None:
-        fields = detector.renamed_fields(payload, value)
+        fields = detector.renamed_fields(payload, value, is_reply=kind != "step")
         _warn_of_renamed(execution, f"the stored result of operation {name!r}", fields)
     return value
 

@@ -23,7 +23,7 @@ from .codec import (
 from .errors import PayloadError
 from .protocol.callboard.type.v1.type_pb2 import Payload
 from .sortedsets import with_stable_order
-from .unstablefields import find_renamed
+from .unstablefields import find_renamed, has_optional_keys
 
 #: Larger arguments are sent as a hash.
 ARGUMENT_BYTES_MAX = 4096
@@ -43,6 +43,7 @@ class StepCodec:
 
     def __init__(self, kind: Any = None) -> None:
         self._is_declared = kind not in (None, Any, object)
+        self._kind = kind
         self._codec = default_codec(kind, ExactCodec)
 
     def encode(self, value: object, *, details: bool = True) -> Payload:
@@ -99,8 +100,12 @@ class StepCodec:
                 raise
             return with_stable_order(value)
 
-    def renamed_fields(self, payload: Payload, decoded: object) -> list[str]:
-        """Names the fields of a stored value that a deploy has probably renamed."""
+    def renamed_fields(
+        self, payload: Payload, decoded: object, *, is_reply: bool = False
+    ) -> list[str]:
+        """Names the fields of a stored value that a deploy has probably renamed. A reply often has
+        further fields, and omits optional ones.
+        """
         has_types = self._is_declared or payload.content_type == _WRAPPER_TYPE
         if not has_types or b"{" not in payload.data:
             return []
@@ -111,7 +116,9 @@ class StepCodec:
         formats = {media_type(it.content_type) for it in (payload, current)}
         if current.data == payload.data or not formats <= {JSON, _WRAPPER_TYPE}:
             return []
-        return list(dict.fromkeys(find_renamed(_unwrap(payload), _unwrap(current))))
+        may_omit = not is_reply and has_optional_keys(self._kind)
+        fields = find_renamed(_unwrap(payload), _unwrap(current), may_omit=may_omit)
+        return list(dict.fromkeys(fields))
 
     def _with_details(self, value: object, payload: Payload) -> Payload:
         if not self._is_declared or payload.content_type != JSON:

@@ -6,7 +6,7 @@ import dataclasses
 import functools
 from collections.abc import Callable, Iterable, Iterator
 from datetime import date
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, get_args
 from uuid import UUID
 
 from .valuedetails import COMPARED_TYPES, is_model, parts_of
@@ -68,22 +68,29 @@ def find_changed(
     return None
 
 
-def find_renamed(stored: object, current: object) -> Iterator[str]:
+def find_renamed(stored: object, current: object, *, may_omit: bool = False) -> Iterator[str]:
     """Names each field of the stored JSON whose value was not read, in an object that also has a
-    new field. `current` is the JSON of the decoded value.
+    new field, or may omit one. `current` is the JSON of the decoded value.
     """
     pairs: Iterable[tuple[object, object]] = ()
     if isinstance(stored, list) and isinstance(current, list):
         pairs = zip(stored, current, strict=False)
     elif isinstance(stored, dict) and isinstance(current, dict):
         added = [value for name, value in current.items() if name not in stored]
-        for name, value in stored.items() if added else ():
+        for name, value in stored.items() if added or may_omit else ():
             # An alias puts the value into a new field.
             if name not in current and value is not None and value not in added:
                 yield str(name)
         pairs = ((value, current[name]) for name, value in stored.items() if name in current)
     for pair in pairs:
-        yield from find_renamed(*pair)
+        yield from find_renamed(*pair, may_omit=may_omit)
+
+
+def has_optional_keys(kind: Any) -> bool:
+    """Returns True for a `TypedDict` with optional keys, and for a container of one."""
+    return bool(getattr(kind, "__optional_keys__", ())) or any(
+        map(has_optional_keys, get_args(kind))
+    )
 
 
 @functools.lru_cache(_CLASSES_CACHED_MAX)

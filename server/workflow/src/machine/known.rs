@@ -10,6 +10,8 @@ pub(super) struct Known {
     pub(super) target: String,
     /// The fingerprint of a step's arguments.
     pub(super) arguments: String,
+    /// See [`captured`](super::captured).
+    pub(super) captured: String,
     /// See [`Entry::follows`].
     pub(super) follows: String,
     /// True once this execution has requested the operation.
@@ -49,6 +51,7 @@ impl Known {
             kind,
             target: entry.target.clone(),
             arguments: entry.arguments.clone(),
+            captured: entry.captured.clone(),
             follows: entry.follows.clone(),
             is_requested: false,
             needs_signal: false,

@@ -45,6 +45,7 @@ pub(super) fn check(
         blocked.requested.clone_from(name);
         return Err(explain_fork(history, blocked));
     }
+    super::captured::check(cx, state, request, &known.captured);
     if request.has_undo && known.lacks_undo {
         history.undo.added = Some(name.clone());
     }

@@ -57,7 +57,7 @@ pub(super) fn code_changed(
 ) -> Box<Blocked> {
     let text = format!(
         "the journal has {}, but the code requested {}. Deploy code that matches the journal, or guard the change \
-         with `patched`",
+         with `patched`. If the code is unchanged, look for random values or unordered sets outside steps",
         recorded.1, requested.1
     );
     let mut blocked = Blocked::new("CODE_CHANGED", text);
@@ -147,6 +147,7 @@ pub(super) fn admit(
             0
         },
         arguments: arguments(request),
+        captured: super::captured::fingerprint(cx, state, request),
         ..Pending::default()
     })
 }

@@ -136,10 +136,7 @@ async fn apply<'a>(wf: Workflow<'a>, shared: &'a Shared, it: &'a Value) -> Actio
             record(&shared.event(&wf, name, "note", &result))?;
             result
         }
-        "finally" => {
-            let _left = RecordOnDrop(shared.event(&wf, name, "left", &Value::Null));
-            run(wf, &it["do"]).await?
-        }
+        "finally" => run_finally(wf, shared, name, it).await?,
         "release" => json!(wf.release(name)?),
         "status" => json!(wf.set_status(&it["value"])?),
         "catch_own" => run(wf, &it["do"]).await.or_else(|error| {
@@ -323,6 +320,16 @@ fn number(value: &Value) -> u32 {
 
 fn duration(millis: &Value) -> Option<Duration> {
     millis.as_u64().map(Duration::from_millis)
+}
+
+async fn run_finally(
+    wf: Workflow<'_>,
+    shared: &Shared,
+    name: &str,
+    it: &Value,
+) -> ActionResult<Value> {
+    let _left = RecordOnDrop(shared.event(&wf, name, "left", &Value::Null));
+    run(wf, shared, &it["do"]).await
 }
 
 struct RecordOnDrop(Value);

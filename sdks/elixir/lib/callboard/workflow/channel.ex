@@ -76,7 +76,7 @@ defmodule Callboard.Workflow.Channel do
         {:signal, Map.delete(wait, :may_follow_loser)}
 
       {kind, content} when kind in @step_requests ->
-        {kind, Map.drop(content, [:arguments, :error_class])}
+        {kind, Map.drop(content, [:arguments, :captured, :error_class])}
 
       field ->
         field

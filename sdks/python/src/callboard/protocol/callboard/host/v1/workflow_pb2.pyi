@@ -249,6 +249,7 @@ class StepOperation(_message.Message):
     SENDS_UPDATES_FIELD_NUMBER: _typing.Literal[7]
     MAY_BE_EAGER_FIELD_NUMBER: _typing.Literal[8]
     NONCE_FIELD_NUMBER: _typing.Literal[9]
+    CAPTURED_FIELD_NUMBER: _typing.Literal[10]
     @_builtins.property
     def retry(self) -> _callboard_type_v1_type_pb2.RetryPolicy:
         """The retry policy for uncaught exceptions, retryable errors, timeouts and lost hosts."""
@@ -281,6 +282,10 @@ class StepOperation(_message.Message):
     """For a step with a single attempt, a random text of at most 64 bytes that no other request has; see
     StepUpdate.unstarted.
     """
+    captured: _builtins.str
+    """"SHAPE:VALUES", with a digest of the variables that the step's code captures, and one of their values. A replay of the
+    same build gets a warning if only the values differ.
+    """
     def __init__(
         self,
         *,
@@ -293,6 +298,7 @@ class StepOperation(_message.Message):
         sends_updates: _builtins.bool | None = ...,
         may_be_eager: _builtins.bool | None = ...,
         nonce: _builtins.str | None = ...,
+        captured: _builtins.str | None = ...,
     ) -> None: ...
     def HasField(self, field_name: _typing.Literal["retry", "limit", "report", "arguments"]) -> _builtins.bool: ...
 

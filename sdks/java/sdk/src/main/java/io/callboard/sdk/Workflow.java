@@ -3,9 +3,11 @@ package io.callboard.sdk;
 import io.callboard.host.v1.CallOperation;
 import io.callboard.host.v1.SignalOperation;
 import io.callboard.host.v1.SleepOperation;
+import io.callboard.host.v1.StepOperation;
 import io.callboard.host.v1.WorkflowEmpty;
 import io.callboard.host.v1.WorkflowRequest;
 import io.callboard.host.v1.WorkflowResponse;
+import io.callboard.sdk.internal.CapturedValues;
 import io.callboard.sdk.internal.StepArgument;
 import io.callboard.sdk.internal.StepValues;
 import io.callboard.sdk.internal.Wire;
@@ -74,7 +76,7 @@ public final class Workflow<I> {
 
   /** Runs a step that has no result. */
   public void step(String name, VoidBody body) {
-    step(name, NO_RESULT, step -> {
+    runStep(name, NO_RESULT.settings.toBuilder().setCaptured(CapturedValues.describe(body)), NO_RESULT, step -> {
       body.run(step);
       return null;
     });
@@ -87,7 +89,7 @@ public final class Workflow<I> {
 
   /** Runs a step with a retry policy, a timeout, a limit or a compensation. */
   public <T> T step(String name, StepOptions<T> options, Body<StepContext, T> body) {
-    return runStep(operation(name).setStep(options.settings), options, body);
+    return runStep(name, options.settings.toBuilder().setCaptured(CapturedValues.describe(body)), options, body);
   }
 
   /** Runs a step with an argument. The journal keeps its fingerprint, and a replay with another argument blocks the run. */
@@ -98,11 +100,12 @@ public final class Workflow<I> {
   /** Runs a step with settings and an argument. */
   public <A, T> T step(String name, StepOptions<T> options, A argument, ArgumentBody<A, T> body) {
     StepArgument<A> stored = new StepArgument<>(argument);
-    WorkflowRequest.Builder request = operation(name).setStep(options.settings.toBuilder().setArguments(stored.digest()));
-    return runStep(request, options, stored.bind(execution, prefix + name, body));
+    StepOperation.Builder settings = options.settings.toBuilder().setArguments(stored.digest()).setCaptured(CapturedValues.describe(body));
+    return runStep(name, settings, options, stored.bind(execution, prefix + name, body));
   }
 
-  private <T> T runStep(WorkflowRequest.Builder request, StepOptions<T> options, Body<StepContext, T> body) {
+  private <T> T runStep(String name, StepOperation.Builder settings, StepOptions<T> options, Body<StepContext, T> body) {
+    WorkflowRequest.Builder request = operation(name).setStep(settings);
     if (options.undo != null) {
       execution.onUndo(request, options.codec, (undo, result) ->
           root().step(undo.getName(), step -> options.undo.run(result, step.undoing(undo.getIdempotencyKey()))));

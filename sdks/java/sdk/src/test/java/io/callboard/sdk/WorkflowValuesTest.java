@@ -112,6 +112,20 @@ class WorkflowValuesTest {
 
   record Removed(String note) {}
 
+  @Test
+  void aReplayThatCapturesAnotherValueWarns() {
+    var run = start((wf, input) -> {
+      Quote same = new Quote(4200, input);
+      Quote random = new Quote(4200, UUID.randomUUID().toString());
+      wf.step("same", String.class, step -> same.note());
+      wf.step("random", step -> random.note());
+      return "";
+    });
+    run.result();
+    String warnings = run.status().warnings().toString();
+    assertTrue(warnings.contains("the step \"random\" has captured other values"), warnings);
+  }
+
   record Omitting(String note, @JsonInclude(JsonInclude.Include.NON_NULL) Integer cents) {}
 
   @Test

@@ -1,0 +1,44 @@
+using System.Collections.Concurrent;
+using System.Globalization;
+using System.Reflection;
+using System.Runtime.CompilerServices;
+using System.Security.Cryptography;
+using System.Text;
+
+namespace Callboard;
+
+/// <summary>Describes the immutable values that the lambda of a step captures, which a replay compares.</summary>
+internal static class CapturedValues
+{
+    private const int DepthMax = 3;
+    private static readonly ConcurrentDictionary<Type, FieldInfo[]> Fields = new();
+
+    /// <summary>Returns the value for the request's field "captured", or null without such values.</summary>
+    public static string? Describe(Delegate body)
+    {
+        var values = body.Target is { } target && IsClosure(target.GetType()) && !IsOwn(target.GetType()) ? TextOf(target, DepthMax) : "";
+        return values is "" ? null : $"{body.Method.Module.ModuleVersionId}:{Convert.ToHexString(SHA256.HashData(Encoding.UTF8.GetBytes(values)))}";
+    }
+
+    private static bool IsOwn(Type type) => type.Assembly == typeof(CapturedValues).Assembly;
+
+    private static bool IsClosure(Type type) => type.IsDefined(typeof(CompilerGeneratedAttribute)) && type.Name.StartsWith("<>c", StringComparison.Ordinal);
+
+    /// <summary>Returns an empty text for a mutable value, which other runs may share.</summary>
+    private static string TextOf(object? value, int depth) => value switch
+    {
+        DateTime time => $"{time.Ticks}\n",
+        DateTimeOffset time => $"{time.UtcTicks}\n",
+        string or bool or char or Enum or int or long or double or decimal or Guid or DateOnly or TimeSpan =>
+            string.Create(CultureInfo.InvariantCulture, $"{value}\n"),
+        not null when depth > 0 => string.Concat(Fields.GetOrAdd(value.GetType(), FieldsOf).Select(it => TextOf(it.GetValue(value), depth - 1))),
+        _ => "",
+    };
+
+    private static FieldInfo[] FieldsOf(Type type)
+    {
+        var isRecord = type.GetMethod("<Clone>$") is not null && !IsOwn(type);
+        var fields = type.GetFields(BindingFlags.Instance | BindingFlags.Public | BindingFlags.NonPublic);
+        return [.. fields.Where(it => IsClosure(type) || (isRecord && it.IsInitOnly)).OrderBy(it => it.Name, StringComparer.Ordinal)];
+    }
+}

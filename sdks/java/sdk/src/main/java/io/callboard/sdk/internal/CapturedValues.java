@@ -1,0 +1,75 @@
+package io.callboard.sdk.internal;
+
+import java.lang.reflect.Field;
+import java.lang.reflect.Modifier;
+import java.math.BigDecimal;
+import java.math.BigInteger;
+import java.nio.charset.StandardCharsets;
+import java.time.temporal.Temporal;
+import java.util.Arrays;
+import java.util.Comparator;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.UUID;
+import java.util.stream.Collectors;
+
+/** Describes the immutable values that the lambda of a step captures, which a replay compares. */
+public final class CapturedValues {
+  private static final int DEPTH_MAX = 3;
+  private static final Set<Class<?>> SCALARS = Set.of(String.class, Boolean.class, Character.class, Byte.class, Short.class, Integer.class,
+      Long.class, Float.class, Double.class, BigDecimal.class, BigInteger.class, UUID.class);
+  private static final ClassValue<List<Field>> FIELDS = new ClassValue<>() {
+    @Override
+    protected List<Field> computeValue(Class<?> type) {
+      return Arrays.stream(type.getDeclaredFields()).filter(field -> !Modifier.isStatic(field.getModifiers()) && field.trySetAccessible())
+          .sorted(Comparator.comparing(Field::getName)).toList();
+    }
+  };
+
+  private CapturedValues() {}
+
+  /** Returns the value for {@code StepOperation.captured}, which is empty without such values. */
+  public static String describe(Object body) {
+    // The fields of another class may belong to a service that all runs share.
+    if (!body.getClass().isSynthetic()) {
+      return "";
+    }
+    String values = fieldsOf(body, DEPTH_MAX);
+    String shape = FIELDS.get(body.getClass()).stream().map(field -> field.getType().getName()).collect(Collectors.joining(","));
+    return values.isEmpty() ? "" : digest(shape) + ":" + digest(values);
+  }
+
+  private static String fieldsOf(Object owner, int depth) {
+    StringBuilder text = new StringBuilder();
+    for (Field field : FIELDS.get(owner.getClass())) {
+      try {
+        text.append(textOf(field.get(owner), depth - 1));
+      } catch (IllegalAccessException e) {
+        throw new IllegalStateException(e);
+      }
+    }
+    return text.toString();
+  }
+
+  /** Returns an empty text for a mutable value. */
+  private static String textOf(Object value, int depth) {
+    if (value instanceof Enum<?> constant) {
+      return constant.name() + "\n";
+    }
+    if (value == null || depth < 0) {
+      return "";
+    }
+    if (SCALARS.contains(value.getClass()) || value instanceof Temporal) {
+      return value + "\n";
+    }
+    if (value instanceof Map.Entry<?, ?> entry) {
+      return textOf(entry.getKey(), depth - 1);
+    }
+    return value instanceof Record ? fieldsOf(value, depth) : "";
+  }
+
+  private static String digest(String text) {
+    return UUID.nameUUIDFromBytes(text.getBytes(StandardCharsets.UTF_8)).toString();
+  }
+}
