@@ -17,7 +17,6 @@ import pytest
 from pydantic import BaseModel, model_validator
 
 from callboard import CallError, RetryPolicy, Signal, Workflow, errorchanges, workflow
-from callboard.stepvalues import StepCodec
 from callboard.testing import TestNode
 from callboard.workflowdef import WorkflowDef
 from real_node import binary
@@ -49,10 +48,31 @@ class Draft(TypedDict, total=False):
     id: str
 
 
-def a_renamed_optional_key_is_found() -> None:
-    codec = StepCodec(list[Draft])
-    stored = StepCodec(list[Charge]).encode([Charge("c1")])
-    assert "charge_id" in codec.renamed_fields(stored, codec.decode(stored))
+class OldDraft(TypedDict, total=False):
+    charge_id: str
+    note: str
+
+
+@pytest.mark.parametrize("deployed", [OldDraft, Draft])
+async def a_renamed_optional_key_is_reported(deployed: type) -> None:
+    def typed(kind: Any) -> Any:
+        @workflow
+        async def flow(wf: Workflow, _: None) -> None:
+            await wf.step("load", lambda: [{"charge_id": "c1", "trace": "t"}], returns=list[kind])
+            await wf.signal("go")
+
+        return flow
+
+    async with TestNode(typed(OldDraft)) as node:
+        run = WorkflowDef[Any, None]("flow").ref(node.client, "r")
+        await run.start(None)
+        await node.settle()
+        await node.deploy(typed(deployed))
+        await run.signal("go")
+        await run.result()
+        warnings = await _warnings(run)
+    expected = "FIELD_NOT_RESTORED: a step's result has the field 'charge_id'"
+    assert warnings.startswith(expected) if deployed is Draft else not warnings
 
 
 @dataclass

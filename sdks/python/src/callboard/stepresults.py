@@ -9,8 +9,8 @@ from typing import Any, TypeVar
 from . import logs
 from .execution import Execution
 from .protocol.callboard.type.v1.type_pb2 import Payload
-from .stepvalues import StepCodec
-from .unstablefields import find_changed
+from .stepvalues import StepCodec, describe_fields
+from .unstablefields import find_changed, find_undeclared
 
 T = TypeVar("T")
 
@@ -30,6 +30,7 @@ class StepResult:
     def __init__(self, name: str, kind: Any, execution: Execution) -> None:
         self._name = name
         self._execution = execution
+        self._kind = kind
         self.codec = StepCodec(kind)
         #: True if this execution has run the step, so that no deploy has changed its type.
         self._is_new = False
@@ -58,7 +59,11 @@ class StepResult:
     def decode(self, payload: Payload) -> Any:
         """Raises `PayloadError`."""
         detector = None if self._is_new else self.codec
-        return restore(self._execution, "step", self._name, payload, self.codec.decode, detector)
+        value = restore(self._execution, "step", self._name, payload, self.codec.decode, detector)
+        # A step may return undeclared keys on purpose, so the node compares the executions.
+        for message in describe_fields("a step's result", find_undeclared(self._kind, value)):
+            self._execution.warn("FIELD_IGNORED", message, key=message)
+        return value
 
     def check_checkpoint(self, payload: Payload) -> None:
         """Warns if a deploy has renamed a field of the step's checkpoint."""
@@ -97,7 +102,7 @@ def restore(
             execution.warn("VALUE_NOT_RESTORED", f"{finding}; {advice}")
         raise
     if detector is not None:
-        fields = detector.renamed_fields(payload, value, is_reply=kind != "step")
+        fields = detector.renamed_fields(payload, value)
         _warn_of_renamed(execution, f"the stored result of operation {name!r}", fields)
     return value
 

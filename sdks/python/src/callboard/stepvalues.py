@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 from collections import OrderedDict
+from collections.abc import Iterable
 from typing import Any
 
 from google.protobuf.message import Message
@@ -23,7 +24,7 @@ from .codec import (
 from .errors import PayloadError
 from .protocol.callboard.type.v1.type_pb2 import Payload
 from .sortedsets import with_stable_order
-from .unstablefields import find_renamed, has_optional_keys
+from .unstablefields import find_renamed, find_undeclared
 
 #: Larger arguments are sent as a hash.
 ARGUMENT_BYTES_MAX = 4096
@@ -43,7 +44,6 @@ class StepCodec:
 
     def __init__(self, kind: Any = None) -> None:
         self._is_declared = kind not in (None, Any, object)
-        self._kind = kind
         self._codec = default_codec(kind, ExactCodec)
 
     def encode(self, value: object, *, details: bool = True) -> Payload:
@@ -100,12 +100,8 @@ class StepCodec:
                 raise
             return with_stable_order(value)
 
-    def renamed_fields(
-        self, payload: Payload, decoded: object, *, is_reply: bool = False
-    ) -> list[str]:
-        """Names the fields of a stored value that a deploy has probably renamed. A reply often has
-        further fields, and omits optional ones.
-        """
+    def renamed_fields(self, payload: Payload, decoded: object) -> list[str]:
+        """Names the fields of a stored value that a deploy has probably renamed."""
         has_types = self._is_declared or payload.content_type == _WRAPPER_TYPE
         if not has_types or b"{" not in payload.data:
             return []
@@ -116,9 +112,7 @@ class StepCodec:
         formats = {media_type(it.content_type) for it in (payload, current)}
         if current.data == payload.data or not formats <= {JSON, _WRAPPER_TYPE}:
             return []
-        may_omit = not is_reply and has_optional_keys(self._kind)
-        fields = find_renamed(_unwrap(payload), _unwrap(current), may_omit=may_omit)
-        return list(dict.fromkeys(fields))
+        return list(dict.fromkeys(find_renamed(_unwrap(payload), _unwrap(current))))
 
     def _with_details(self, value: object, payload: Payload) -> Payload:
         if not self._is_declared or payload.content_type != JSON:
@@ -142,11 +136,17 @@ def describe_ignored(codec: Codec[Any], payload: Payload, value: object, subject
     # A plain container keeps every field, and need not be encoded again.
     if not isinstance(codec, JsonCodec) or codec.value_type in (None, dict, list, dict[str, Any]):
         return []
+    fields = StepCodec(codec.value_type).renamed_fields(payload, value)
+    return describe_fields(subject, [*fields, *find_undeclared(codec.value_type, value)])
+
+
+def describe_fields(subject: str, fields: Iterable[str]) -> list[str]:
+    """Returns the messages for `FIELD_IGNORED`."""
     return [
         f"{subject} has the field {field!r}, which its type no longer reads, and lacks another "
         "field; if you have renamed the field, keep the old one until its runs have finished, or "
         "give a Pydantic field an alias"
-        for field in StepCodec(codec.value_type).renamed_fields(payload, value)[:IGNORED_FIELDS_MAX]
+        for field in list(dict.fromkeys(fields))[:IGNORED_FIELDS_MAX]
     ]
 
 

@@ -6,12 +6,16 @@ import dataclasses
 import functools
 from collections.abc import Callable, Iterable, Iterator
 from datetime import date
-from typing import Any, NamedTuple, get_args
+from itertools import islice
+from types import UnionType
+from typing import Any, NamedTuple, Union, get_args, get_origin
 from uuid import UUID
 
 from .valuedetails import COMPARED_TYPES, is_model, parts_of
 
 _CLASSES_CACHED_MAX = 1_024
+#: Limits the cost for a long list, whose items all have the same type.
+_ITEMS_MAX = 100
 _PLAIN = (type(None), str, int, float, bool)
 _EMPTY_FACTORIES = (list, dict, set, tuple, frozenset, str, int)
 
@@ -68,29 +72,34 @@ def find_changed(
     return None
 
 
-def find_renamed(stored: object, current: object, *, may_omit: bool = False) -> Iterator[str]:
+def find_renamed(stored: object, current: object) -> Iterator[str]:
     """Names each field of the stored JSON whose value was not read, in an object that also has a
-    new field, or may omit one. `current` is the JSON of the decoded value.
+    new field. `current` is the JSON of the decoded value.
     """
     pairs: Iterable[tuple[object, object]] = ()
     if isinstance(stored, list) and isinstance(current, list):
         pairs = zip(stored, current, strict=False)
     elif isinstance(stored, dict) and isinstance(current, dict):
         added = [value for name, value in current.items() if name not in stored]
-        for name, value in stored.items() if added or may_omit else ():
+        for name, value in stored.items() if added else ():
             # An alias puts the value into a new field.
             if name not in current and value is not None and value not in added:
                 yield str(name)
         pairs = ((value, current[name]) for name, value in stored.items() if name in current)
     for pair in pairs:
-        yield from find_renamed(*pair, may_omit=may_omit)
+        yield from find_renamed(*pair)
 
 
-def has_optional_keys(kind: Any) -> bool:
-    """Returns True for a `TypedDict` with optional keys, and for a container of one."""
-    return bool(getattr(kind, "__optional_keys__", ())) or any(
-        map(has_optional_keys, get_args(kind))
-    )
+def find_undeclared(kind: Any, value: Any) -> Iterator[str]:
+    """Names each key that a `TypedDict` has kept but does not declare, if it also lacks a key."""
+    if isinstance(value, dict) and hasattr(kind, "__optional_keys__"):
+        if kind.__optional_keys__ - value.keys() or kind.__required_keys__ - value.keys():
+            yield from (key for key in value if key not in kind.__annotations__)
+    elif arguments := get_args(kind):
+        is_union = get_origin(kind) in (Union, UnionType)
+        for part in [value] if is_union else islice(parts_of(value).values(), _ITEMS_MAX):
+            for argument in arguments:
+                yield from find_undeclared(argument, part)
 
 
 @functools.lru_cache(_CLASSES_CACHED_MAX)
