@@ -10,7 +10,7 @@ import { workflowRequest } from "#sdk/host/workflow-frame";
 
 test("each field of an eager step is encoded", () => {
   const payload = { contentType: "a", typeUrl: "b", data: new Uint8Array(200) };
-  const steps = [{ timeoutMs: 5n }, { started: true }, { arguments: payload }, { sendsUpdates: true }, { mayBeEager: true }, { nonce: "n" }, { retry: {} }, { limit: {} }];
+  const steps = [{ timeoutMs: 5n }, { started: true }, { arguments: payload }, { sendsUpdates: true }, { mayBeEager: true }, { nonce: "n" }, { captured: "c" }, { retry: {} }, { limit: {} }];
   for (const [index, step] of steps.entries()) {
     const value = { ...step, report: { outcome: { case: "value", value: index === 0 ? {} : payload } } } as const;
     const request = create(WorkflowRequestSchema, { turnId: 2n ** 60n, index, name: "pay", hasUndo: index === 1, shielded: index === 2, request: { case: "step", value } });

@@ -361,7 +361,8 @@ impl Run {
         execution.host.is_eager = eager;
         let number = if cx.has_old_nodes { 0 } else { self.state.executions };
         execution.host.number = number;
-        Some(WorkflowExecution { token: self.state.token.clone(), eager, number })
+        let token = self.state.token.clone();
+        Some(WorkflowExecution { token, eager, number, always_replays: cx.always_replays })
     }
 
     /// Records that the execution is still in its host's queue.

@@ -17,8 +17,14 @@ internal static class CapturedValues
     public static string? Describe(Delegate body)
     {
         var values = body.Target is { } target && IsClosure(target.GetType()) && !IsOwn(target.GetType()) ? TextOf(target, DepthMax) : "";
-        return values is "" ? null : $"{body.Method.Module.ModuleVersionId}:{Convert.ToHexString(SHA256.HashData(Encoding.UTF8.GetBytes(values)))}";
+        return values is "" ? null : $"{Digest(ShapeOf(body.Target!.GetType(), DepthMax))}:{Digest(values)}";
     }
+
+    private static string Digest(string text) => Convert.ToHexString(SHA256.HashData(Encoding.UTF8.GetBytes(text)));
+
+    /// <summary>A deploy that adds a variable or a field must not count as a change of the values.</summary>
+    private static string ShapeOf(Type type, int depth) =>
+        depth == 0 ? "" : string.Concat(Fields.GetOrAdd(type, FieldsOf).Select(it => $"{it.Name}({ShapeOf(it.FieldType, depth - 1)})"));
 
     private static bool IsOwn(Type type) => type.Assembly == typeof(CapturedValues).Assembly;
 

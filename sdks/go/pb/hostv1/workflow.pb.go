@@ -40,7 +40,9 @@ type WorkflowExecution struct {
 	Eager bool `protobuf:"varint,2,opt,name=eager,proto3" json:"eager,omitempty"`
 	// The execution's number within the run, from 1. It is 0 if a node of the cluster lacks protocol version 1.5. The
 	// host must then send no StepUpdate and no notice, and must abort the execution's attempts when the turn ends.
-	Number        uint32 `protobuf:"varint,3,opt,name=number,proto3" json:"number,omitempty"`
+	Number uint32 `protobuf:"varint,3,opt,name=number,proto3" json:"number,omitempty"`
+	// True if the node replays the function after every operation. The host can then afford slow checks.
+	AlwaysReplays bool `protobuf:"varint,4,opt,name=always_replays,json=alwaysReplays,proto3" json:"always_replays,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -94,6 +96,13 @@ func (x *WorkflowExecution) GetNumber() uint32 {
 		return x.Number
 	}
 	return 0
+}
+
+func (x *WorkflowExecution) GetAlwaysReplays() bool {
+	if x != nil {
+		return x.AlwaysReplays
+	}
+	return false
 }
 
 // A request of an execution. It gets exactly one WorkflowResponse, unless the turn is cancelled first.
@@ -709,8 +718,8 @@ type StepOperation struct {
 	// For a step with a single attempt, a random text of at most 64 bytes that no other request has; see
 	// StepUpdate.unstarted.
 	Nonce string `protobuf:"bytes,9,opt,name=nonce,proto3" json:"nonce,omitempty"`
-	// "SHAPE:VALUES", with a digest of the variables that the step's code captures, and one of their values. A replay of the
-	// same build gets a warning if only the values differ.
+	// "SHAPE:VALUES", with a digest of the variables that the step's code captures, and one of their values. A replay gets a
+	// warning if only the values differ.
 	Captured      string `protobuf:"bytes,10,opt,name=captured,proto3" json:"captured,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2002,11 +2011,12 @@ var File_callboard_host_v1_workflow_proto protoreflect.FileDescriptor
 
 const file_callboard_host_v1_workflow_proto_rawDesc = "" +
 	"\n" +
-	" callboard/host/v1/workflow.proto\x12\x11callboard.host.v1\x1a\x1ccallboard/type/v1/type.proto\"A\n" +
+	" callboard/host/v1/workflow.proto\x12\x11callboard.host.v1\x1a\x1ccallboard/type/v1/type.proto\"Y\n" +
 	"\x11WorkflowExecution\x12\r\n" +
 	"\x05token\x18\x01 \x01(\t\x12\r\n" +
 	"\x05eager\x18\x02 \x01(\b\x12\x0e\n" +
-	"\x06number\x18\x03 \x01(\r\"\x8e\b\n" +
+	"\x06number\x18\x03 \x01(\r\x12\x16\n" +
+	"\x0ealways_replays\x18\x04 \x01(\b\"\x8e\b\n" +
 	"\x0fWorkflowRequest\x12\x0f\n" +
 	"\aturn_id\x18\x01 \x01(\x04\x12\r\n" +
 	"\x05index\x18\x02 \x01(\r\x12\f\n" +

@@ -23,7 +23,9 @@ def describe(body: object) -> str:
     """Returns the value for `StepOperation.captured`, which is empty without such values."""
     variables = _variables(body)
     values = [_text(value, _DEPTH_MAX) for value in variables.values()]
-    return f"{_digest(list(variables))}:{_digest(values)}" if any(values) else ""
+    # A deploy that adds a variable or a field must not count as a change of the values.
+    shape = [(name, _field_names(value)) for name, value in variables.items()]
+    return f"{_digest(shape)}:{_digest(values)}" if any(values) else ""
 
 
 def _variables(body: Any) -> dict[Any, object]:
@@ -52,6 +54,11 @@ def _text(value: Any, depth: int) -> str:
     if depth == 0 or not isinstance(value, tuple):
         return ""
     return ",".join(_text(item, depth - 1) for item in value[:_ITEMS_MAX])
+
+
+def _field_names(value: object) -> list[str]:
+    kind = type(value)
+    return [*getattr(kind, "__dataclass_fields__", ()), *getattr(kind, "_fields", ())]
 
 
 def _digest(parts: list[Any]) -> str:

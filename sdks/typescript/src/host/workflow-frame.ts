@@ -29,5 +29,6 @@ export function workflowRequest(value: WorkflowRequest): Uint8Array {
   writeInteger(out, 7, Number(step.sendsUpdates));
   writeInteger(out, 8, Number(step.mayBeEager));
   writeString(out, 9, step.nonce);
+  writeString(out, 10, step.captured);
   return out.end().end().end().finish();
 }

@@ -23,7 +23,7 @@ import { Branches } from "./branches.js";
 import type { HostedWorkflow, ValueType } from "./definition.js";
 import { ErrorChanges } from "./error-changes.js";
 import { describeError, restoreError, wireErrorOf } from "./error-classes.js";
-import { findGenerated } from "./generated-defaults.js";
+import { findDropped, findGenerated } from "./generated-defaults.js";
 import { Workflow } from "./handle.js";
 import { mainCause } from "./unread-exceptions.js";
 import { asJson } from "./values.js";
@@ -67,6 +67,8 @@ export class WorkflowExecution implements BranchObserver {
   readonly token: string;
   /** The execution's number within the run, or 0 if a node supports no updates and notices. */
   readonly number: number;
+  /** True if the node replays after every operation, so that slow checks are affordable. */
+  readonly alwaysReplays: boolean;
   readonly reporter: AttemptReporter | undefined;
   /** The attempts whose end the turn has not confirmed. */
   readonly attempts = new Set<Attempt>();
@@ -91,15 +93,17 @@ export class WorkflowExecution implements BranchObserver {
   /** The requests that follow a return or a restart which `checkEnd` has not sent yet. */
   #held: (() => void)[] | undefined;
   #errorChanges: ErrorChanges | undefined;
+  #droppedFields: Set<string> | undefined;
   #isBlocked = false;
   #eager = false;
   #ended = false;
 
-  constructor(def: HostedWorkflow, spec: TurnSpec, { token, number }: { token: string; number: number }, environment: WorkflowEnvironment) {
+  constructor(def: HostedWorkflow, spec: TurnSpec, { token, number, alwaysReplays = false }: { token: string; number: number; alwaysReplays?: boolean }, environment: WorkflowEnvironment) {
     this.def = def;
     this.spec = spec;
     this.token = token;
     this.number = number;
+    this.alwaysReplays = alwaysReplays;
     this.reporter = number > 0 ? environment.attempts : undefined;
     this.#environment = environment;
   }
@@ -295,9 +299,12 @@ export class WorkflowExecution implements BranchObserver {
   }
 
   /** Decodes the value of an operation, and reports a type that does not fit it. Callers can read notices, so they omit the error. */
-  restore<T>(kind: keyof typeof SUBJECTS, name: string, codec: Codec<T, any>, { response }: WorkflowResponse): T {
+  restore<T>(kind: keyof typeof SUBJECTS, name: string, codec: Codec<T, any>, { response }: WorkflowResponse, type?: ValueType): T {
     try {
-      return this.decode(codec, response.case === "value" ? response.value : undefined);
+      const payload = response.case === "value" ? response.value : undefined;
+      const value = this.decode(codec, payload);
+      this.checkDropped("the result of a step", type, payload, value);
+      return value;
     } catch (error) {
       const finding = `${SUBJECTS[kind]} "${name}" does not fit its type`;
       if (kind === "step") {
@@ -312,8 +319,20 @@ export class WorkflowExecution implements BranchObserver {
     }
   }
 
-  /** Warns if a schema has generated a part of `value`, which the codec has decoded from the payload. */
+  /** Reports the fields of the payload that a schema has dropped. The node warns if the first execution did not drop them. */
+  checkDropped(subject: string, type: ValueType | undefined, payload: Payload | undefined, value: unknown): void {
+    for (const field of type !== undefined && "~standard" in type ? findDropped(payload, value) : []) {
+      const message = `${subject} has the field "${field}", which its schema no longer reads; if you have renamed the field, read the old name too`;
+      if (!this.#droppedFields?.has(message)) {
+        (this.#droppedFields ??= new Set()).add(message);
+        this.notice("FIELD_IGNORED", message, false);
+      }
+    }
+  }
+
+  /** Warns if a schema has generated or dropped a part of `value`, which the codec has decoded from the payload. */
   checkDefaults(subject: string, type: ValueType | undefined, codec: Codec<unknown, any>, payload: Payload | undefined, value: unknown): void {
+    this.checkDropped(subject, type, payload, value);
     const path = type !== undefined && "~standard" in type ? findGenerated(codec, payload, value) : undefined;
     if (path !== undefined) {
       const field = path === "" ? subject : `the field ${path.replace(/^\./, "")} of ${subject}`;

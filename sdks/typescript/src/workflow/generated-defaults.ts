@@ -1,4 +1,4 @@
-/** Finds the defaults of a schema that a replay would generate again, such as a random id or the current time. */
+/** Finds the defaults of a schema that a replay would generate again, such as a random id, and the fields that it drops. */
 import type { Codec } from "../codec.js";
 import { decodeLoosely } from "../codec.js";
 import type { Payload } from "../gen/callboard/type/v1/type_pb.js";
@@ -7,6 +7,8 @@ import { firstChange } from "../schema.js";
 
 /** A time that is closer to now than this counts as the current time. */
 const NOW_MS = 2_000;
+/** Limits the notices about one value. */
+const DROPPED_MAX = 32;
 
 /** Returns the path of such a field in `value`, which the codec has decoded from the payload. */
 export function findGenerated(codec: Codec<unknown, any>, payload: Payload | undefined, value: unknown): string | undefined {
@@ -16,6 +18,25 @@ export function findGenerated(codec: Codec<unknown, any>, payload: Payload | und
   }
   // Two readings of a clock can be equal.
   return defaults.find(([, given]) => isNow(given))?.[0] ?? firstChange(value, codec.decode(payload));
+}
+
+/** Returns the names of the payload's fields whose values `value` lacks. */
+export function findDropped(payload: Payload | undefined, value: unknown): string[] {
+  return [...new Set(droppedOf(decodeLoosely(payload), value))].slice(0, DROPPED_MAX);
+}
+
+function* droppedOf(json: unknown, value: unknown): Generator<string> {
+  if ((Array.isArray(json) && Array.isArray(value)) || (isPlain(json) && isPlain(value))) {
+    const parts = value as Record<string, unknown>;
+    for (const [key, part] of Object.entries(json as object)) {
+      if (key in parts) {
+        yield* droppedOf(part, parts[key]);
+      } else if (part !== null && !Array.isArray(value) && !Object.values(parts).includes(part)) {
+        // A transform that reads the old name puts the value into another field.
+        yield key;
+      }
+    }
+  }
 }
 
 /** Yields the values that the JSON lacks, with their paths. */

@@ -28,6 +28,7 @@ import type { Executor } from "./operation-promise.js";
 import { OperationPromise } from "./operation-promise.js";
 import { RaceBranch } from "./race-branch.js";
 import { SignalPromise, SignalWait } from "./signal-wait.js";
+import { watchCaptured } from "./captured.js";
 import type { Step, StepContext } from "./step.js";
 import { runStep } from "./step.js";
 import { ANY_VALUE, declaredResult, fingerprint, TAGGED_VALUE } from "./values.js";
@@ -126,7 +127,8 @@ export class Workflow<Signals = AnySignals, Input = unknown, Status = unknown> {
     const copy = args && this.#execution.encode(TAGGED_VALUE, args, Infinity, `The arguments of the step "${name}"`);
     const body = copy ? (step: StepContext) => run(step, ...ANY_VALUE.decode(copy)) : run;
     const settings = args?.length ? { ...settingsOf(options), arguments: fingerprint(args) } : settingsOf(options);
-    return this.#step({ name: this.#fullName(name), shielded: this.#shielded, undo: compensation, settings, codec, context, body });
+    const step = { name: this.#fullName(name), shielded: this.#shielded, undo: compensation, settings, codec, resultType: options.result, context, body };
+    return this.#step(this.#execution.alwaysReplays ? watchCaptured(this.#execution, step, run) : step);
   }
 
   /** Waits for a duration. */

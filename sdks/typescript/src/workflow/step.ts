@@ -8,6 +8,7 @@ import type { StreamType } from "../streams/definition.js";
 import type { StreamWriter } from "../streams/writer.js";
 import { runOutside } from "../turn/unawaited-errors.js";
 import { Attempt } from "./attempt.js";
+import type { ValueType } from "./definition.js";
 import type { Operation, WorkflowExecution } from "./execution.js";
 
 /** The argument of a step's body. */
@@ -33,6 +34,7 @@ export interface StepContext {
 export interface Step extends Operation {
   readonly settings: StepOperation;
   readonly codec: Codec<any>;
+  readonly resultType?: ValueType | undefined;
   /** For a compensation, the idempotency key of its step. */
   readonly stepKey?: string;
   /** The async context of the step's caller. An eager attempt already runs in it. */
@@ -63,7 +65,7 @@ export function runStep(execution: WorkflowExecution, step: Step, resolve: (valu
     execution.unstarted?.delete(nonce);
     if (response.case !== "attempt") {
       current?.release();
-      return resolve(execution.restore("step", name, step.codec, frame));
+      return resolve(execution.restore("step", name, step.codec, frame, step.resultType));
     }
     if (eager?.attempt !== response.value.number) {
       current?.release();
@@ -84,8 +86,8 @@ export function runStep(execution: WorkflowExecution, step: Step, resolve: (valu
     first.onReport = undefined;
     first.isReported = first.report !== undefined;
     // A spread that adds a property is slow.
-    const { $typeName, retry, timeoutMs } = settings;
-    const value = { $typeName, retry, timeoutMs, arguments: settings.arguments, sendsUpdates, mayBeEager, nonce, started: true, report: first.report };
+    const { $typeName, retry, timeoutMs, captured } = settings;
+    const value = { $typeName, retry, timeoutMs, arguments: settings.arguments, captured, sendsUpdates, mayBeEager, nonce, started: true, report: first.report };
     execution.request(step, { case: "step", value }, follow, fail);
   };
   const immediate = first.report === undefined ? setImmediate(announce) : undefined;

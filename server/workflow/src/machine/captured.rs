@@ -11,12 +11,11 @@ use crate::{context::Context, state::RunState, value::digest};
 const HALF_BYTES: usize = 8;
 
 /// Returns an empty text if the request has no captured values. Two fingerprints are comparable if their first halves are
-/// equal. A deploy and a fork change that half, because both may change the values on purpose.
-pub(super) fn fingerprint(cx: &Context<'_>, state: &RunState, request: &WorkflowRequest) -> String {
+/// equal. A fork changes that half, because the values may depend on the id of the run.
+pub(super) fn fingerprint(state: &RunState, request: &WorkflowRequest) -> String {
     let Some(Request::Step(step)) = &request.request else { return String::new() };
     let Some((shape, values)) = step.captured.split_once(':') else { return String::new() };
-    let halves =
-        [digest(&[shape, &cx.build.to_string(), &state.token]), digest(&[values, &state.token])];
+    let halves = [digest(&[shape, &state.token]), digest(&[values, &state.token])];
     halves.iter().flat_map(|it| it.chars().take(HALF_BYTES)).collect()
 }
 
@@ -29,11 +28,12 @@ pub(super) fn check(
     if stored.is_empty() {
         return;
     }
-    let current = fingerprint(cx, state, request);
+    let current = fingerprint(state, request);
     if current != stored && current.get(..HALF_BYTES) == stored.get(..HALF_BYTES) {
         let text = format!(
-            "in a replay, the code of the step {:?} has captured other values than in the first execution. Look for random \
-             values, the clock or unordered sets outside steps, and for variables that a step changes",
+            "in a replay, the code of the step {:?} has captured other values than in the first execution. Unless a deploy \
+             has changed them, look for random values, the clock or unordered sets outside steps, and for variables that a \
+             step changes",
             request.name
         );
         warn(cx, state, "ARGUMENTS_CHANGED", text);

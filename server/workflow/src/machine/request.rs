@@ -147,7 +147,7 @@ pub(super) fn admit(
             0
         },
         arguments: arguments(request),
-        captured: super::captured::fingerprint(cx, state, request),
+        captured: super::captured::fingerprint(state, request),
         ..Pending::default()
     })
 }

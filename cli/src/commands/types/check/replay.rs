@@ -126,7 +126,8 @@ pub(super) async fn check(
         global.reporter().note(&format!("the program can continue {tried}"));
         return Ok(());
     }
-    let text = format!("the program would block {} of {tried}", blocked.len());
+    let share = if unfinished == 1 { String::new() } else { format!("{} of ", blocked.len()) };
+    let text = format!("the program would block {share}{tried}");
     Err(Failure::new(Exit::Other, "RUN_BLOCKED", text)
         .advice("correct the causes, and check again. For changed operations, use `patched`"))
 }

@@ -12,11 +12,12 @@ defmodule Callboard.Workflow.Arguments do
   # be large.
   @spec captured(function()) :: %{optional(:captured) => String.t()}
   def captured(body) do
-    info = Function.info(body)
+    {:env, env} = Function.info(body, :env)
 
-    case Enum.filter(info[:env], &(is_number(&1) or is_atom(&1) or is_binary(&1))) do
+    # The variables have no names, and the compiler decides their order.
+    case Enum.filter(env, &(is_number(&1) or is_atom(&1) or is_binary(&1))) do
       [] -> %{}
-      values -> %{captured: "#{Base.encode16(info[:new_uniq])}:#{digest!(values)}"}
+      values -> %{captured: "#{length(env)}:#{digest!(Enum.sort(values))}"}
     end
   end
 

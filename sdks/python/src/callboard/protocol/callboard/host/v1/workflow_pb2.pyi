@@ -25,6 +25,7 @@ class WorkflowExecution(_message.Message):
     TOKEN_FIELD_NUMBER: _typing.Literal[1]
     EAGER_FIELD_NUMBER: _typing.Literal[2]
     NUMBER_FIELD_NUMBER: _typing.Literal[3]
+    ALWAYS_REPLAYS_FIELD_NUMBER: _typing.Literal[4]
     token: _builtins.str
     """A text that is unique to the run, from which the idempotency keys of steps are derived."""
     eager: _builtins.bool
@@ -33,12 +34,15 @@ class WorkflowExecution(_message.Message):
     """The execution's number within the run, from 1. It is 0 if a node of the cluster lacks protocol version 1.5. The
     host must then send no StepUpdate and no notice, and must abort the execution's attempts when the turn ends.
     """
+    always_replays: _builtins.bool
+    """True if the node replays the function after every operation. The host can then afford slow checks."""
     def __init__(
         self,
         *,
         token: _builtins.str | None = ...,
         eager: _builtins.bool | None = ...,
         number: _builtins.int | None = ...,
+        always_replays: _builtins.bool | None = ...,
     ) -> None: ...
 
 
@@ -283,8 +287,8 @@ class StepOperation(_message.Message):
     StepUpdate.unstarted.
     """
     captured: _builtins.str
-    """"SHAPE:VALUES", with a digest of the variables that the step's code captures, and one of their values. A replay of the
-    same build gets a warning if only the values differ.
+    """"SHAPE:VALUES", with a digest of the variables that the step's code captures, and one of their values. A replay gets a
+    warning if only the values differ.
     """
     def __init__(
         self,

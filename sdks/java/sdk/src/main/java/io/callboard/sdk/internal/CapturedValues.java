@@ -36,8 +36,13 @@ public final class CapturedValues {
       return "";
     }
     String values = fieldsOf(body, DEPTH_MAX);
-    String shape = FIELDS.get(body.getClass()).stream().map(field -> field.getType().getName()).collect(Collectors.joining(","));
-    return values.isEmpty() ? "" : digest(shape) + ":" + digest(values);
+    return values.isEmpty() ? "" : digest(shapeOf(body.getClass(), DEPTH_MAX)) + ":" + digest(values);
+  }
+
+  /** A deploy that adds a variable or a field must not count as a change of the values. */
+  private static String shapeOf(Class<?> type, int depth) {
+    return FIELDS.get(type).stream().map(Field::getType)
+        .map(part -> part.isRecord() && depth > 0 ? shapeOf(part, depth - 1) : part.getName()).collect(Collectors.joining(",", "(", ")"));
   }
 
   private static String fieldsOf(Object owner, int depth) {

@@ -1,0 +1,91 @@
+/** Tests the warnings about the variables that a step captures, and about the fields that a schema drops. */
+import assert from "node:assert/strict";
+import { randomUUID } from "node:crypto";
+import { after, test } from "node:test";
+
+import type { Workflow } from "@callboard/sdk";
+import { defineWorkflow, silentLogger } from "@callboard/sdk";
+import { TestNode } from "@callboard/sdk/testing";
+import { z } from "zod";
+
+const node = await TestNode.start({ logger: silentLogger, alwaysReplay: true });
+after(() => node.stop());
+
+async function warningsOf(run: { status(): Promise<{ warnings?: readonly { reason: string; message: string }[] }> }): Promise<string> {
+  return ((await run.status()).warnings ?? []).map(({ reason, message }) => `${reason}: ${message}`).join();
+}
+
+function countingOutside(): (wf: Workflow) => Promise<unknown> {
+  let calls = 0;
+  return (wf) => wf.step("count", () => calls++);
+}
+
+const FUNCTIONS: Record<string, [run: (wf: Workflow) => Promise<unknown>, warning: RegExp]> = {
+  "a random value": [
+    (wf) => {
+      const key = randomUUID();
+      return wf.step("hold", () => key);
+    },
+    /^ARGUMENTS_CHANGED: .*"hold" has captured other values/,
+  ],
+  "a variable that the step assigns": [
+    async (wf) => {
+      let id: string | undefined;
+      await wf.step("create", () => void (id = "a1"));
+      return id;
+    },
+    /^ARGUMENTS_CHANGED: The step "create" assigns the variable "id"/,
+  ],
+  "a variable that the function reuses": [
+    async (wf) => {
+      let rows = [1, 2];
+      const sent = wf.step("flush", () => [...rows]);
+      rows = [];
+      await sent;
+    },
+    /^ARGUMENTS_CHANGED: The step "flush" reads the variable "rows"/,
+  ],
+  "a variable that changes between steps": [
+    async (wf) => {
+      let total = 0n;
+      for (const item of ["a", "b"]) {
+        total += BigInt(await wf.step(item, () => `${item}${total}`.length));
+      }
+      await Promise.all([1, NaN].map((part) => wf.step(`part-${part}`, () => `${part}/${total}`)));
+    },
+    /^$/,
+  ],
+  "a counter outside the function": [countingOutside(), /^$/],
+};
+for (const [name, [run, warning]] of Object.entries(FUNCTIONS)) {
+  test(`capturing ${name} gets ${warning.test("") ? "no" : "a"} warning`, async () => {
+    const flow = defineWorkflow({ name: "Flow", run });
+    await node.deploy([], [flow]);
+    const handle = node.client.workflow(flow, randomUUID());
+    await handle.run();
+    assert.match(await warningsOf(handle), warning);
+  });
+}
+
+const OLD = z.object({ coupon: z.string().optional() });
+const NEW = z.object({ voucher: z.string().optional() });
+const DEPLOYS = [
+  [NEW, OLD, /^FIELD_NOT_RESTORED: the input has the field "coupon"/],
+  [OLD, NEW, /^FIELD_NOT_RESTORED: the result of a step has the field "coupon"/],
+  [OLD, OLD, /^$/],
+] as const;
+for (const [input, result, warning] of DEPLOYS) {
+  test(`a deploy of schemas warns with ${warning}`, async () => {
+    const order = { coupon: "X", trace: "always ignored" };
+    const typed = (input: z.ZodType<any>, result: z.ZodType<any>) =>
+      defineWorkflow({ name: "Order", input, run: (wf) => wf.step("load", () => order, { result }).then(() => wf.signal("go")) });
+    await node.deploy([], [typed(OLD, OLD)]);
+    const run = node.client.workflow(typed(z.any(), OLD), randomUUID());
+    await run.start(order);
+    await node.settle();
+    await node.deploy([], [typed(input, result)]);
+    await run.signal("go");
+    await run.result();
+    assert.match(await warningsOf(run), warning);
+  });
+}
