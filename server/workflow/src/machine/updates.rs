@@ -46,18 +46,17 @@ impl Unclaimed {
         self.updates.remove(name)
     }
 
-    /// Returns false if there is no room for the update.
-    fn add(&mut self, mut update: StepUpdate) -> bool {
+    /// Drops an update for which there is no room.
+    fn add(&mut self, mut update: StepUpdate) {
         let bytes: usize = self.updates.values().map(StepUpdate::encoded_len).sum();
         if self.updates.len() >= limits::RUN_PENDING_MAX || bytes > UNCLAIMED_BYTES_MAX {
-            return false;
+            return;
         }
         if let Some(earlier) = self.take(&update.name) {
             update.checkpoint = update.checkpoint.or(earlier.checkpoint);
             update.report = update.report.or(earlier.report);
         }
         self.updates.insert(update.name.clone(), update);
-        true
     }
 }
 
@@ -108,8 +107,9 @@ pub(super) fn apply(
         && update.attempt == 1
         && execution.as_ref().is_none_or(|it| it.history.get(&update.name).is_none())
     {
-        let is_kept = execution.map_or(unclaimed, |it| &mut it.starter.unclaimed).add(update);
-        result(false, has_ended && is_kept)
+        execution.map_or(unclaimed, |it| &mut it.starter.unclaimed).add(update);
+        // The update is only in memory, so the host must repeat it until a request has taken it over.
+        result(false, false)
     } else {
         result(true, has_ended)
     };

@@ -103,6 +103,16 @@ fn a_request_takes_over_the_attempt_whose_start_was_not_stored() {
 }
 
 #[test]
+fn a_host_keeps_the_result_of_an_attempt_until_the_journal_has_it() {
+    let mut flow = Fixture::start().after_crash();
+    assert!(!update(&mut flow, Some("x")).0.done);
+    let mut flow = flow.after_crash();
+    assert!(!update(&mut flow, Some("x")).0.done);
+    assert_eq!(flow.request("a", step(0, 0)), [value("a", "x")]);
+    assert!(update(&mut flow, Some("x")).0.done);
+}
+
+#[test]
 fn a_cancellation_waits_for_the_attempt_whose_start_was_not_stored() {
     let mut flow = Fixture::start().after_crash();
     update(&mut flow, None);
