@@ -43,6 +43,7 @@ func (c *StepContext) Heartbeat(checkpoint any) error {
 }
 
 // Checkpoint returns the last heartbeat of the step's earlier attempts, or the zero value if there is none.
+// If their host has stopped, it can be a second old.
 func Checkpoint[T any](ctx *StepContext) (T, error) {
 	value, err := decodeStored[T]("checkpoint", ctx.checkpoint)
 	if err == nil && ctx.onRenamed != nil {

@@ -122,6 +122,19 @@ func TestARenamedFieldWithOmitemptyWarns(t *testing.T) {
 	failsWith(t, warnings(t, node), `FIELD_NOT_RESTORED the stored result of the operation "quote" has the field "amount"`)
 }
 
+func TestAResultThatADeployHasAddedWarns(t *testing.T) {
+	hasRun := make(chan none, 1)
+	node := startRun(t, alwaysReplay, func(wf *workflow, _ string) (string, error) {
+		if len(hasRun) > 0 {
+			return callboard.Step(wf, "book", func(*stepContext) (string, error) { return "b1", nil })
+		}
+		_, err := callboard.Step(wf, "book", func(*stepContext) (none, error) { hasRun <- none{}; return none{}, nil })
+		return "", err
+	})
+	runResult(t, node)
+	failsWith(t, warnings(t, node), `VALUE_NOT_RESTORED the step "book" was stored without a result`)
+}
+
 func TestARenamedFieldOfACheckpointWarns(t *testing.T) {
 	node := startRun(t, callboardtest.Options{}, func(wf *workflow, _ string) (string, error) {
 		return callboard.Step(wf, "copy", func(ctx *stepContext) (string, error) {

@@ -104,6 +104,9 @@ func restore[T any](x *execution, kind valueKind, name string, payload *Payload)
 	case err != nil: // another program has written the value, so a handler may expect err
 		x.warn(branches.ValueNotRestored, fmt.Sprintf("%s %q does not fit its type; if a deploy has changed that type, the run "+
 			"may have taken another path", kind, name))
+	case kind == stepResult && mediaType(payload) == "" && needsValue(reflect.TypeFor[T]()):
+		x.warn(branches.ValueNotRestored, fmt.Sprintf("the step %q was stored without a result, so the function has received a zero "+
+			"value; if a deploy has added the result, guard its use with Patched", name))
 	case kind == signalValue:
 		x.reportFields(branches.FieldIgnored, fmt.Sprintf("%s %q", kind, name), renamedFields[T](payload, true))
 	case kind == stepResult:
@@ -113,6 +116,11 @@ func restore[T any](x *execution, kind valueKind, name string, payload *Payload)
 		x.reportFields(branches.FieldIgnored, "the result of a call or a child", renamedFields[T](payload, true))
 	}
 	return value, err
+}
+
+// needsValue reports whether a step with this result type always stores a value.
+func needsValue(t reflect.Type) bool {
+	return t.Size() > 0 && t.Kind() != reflect.Interface && t.Kind() != reflect.Pointer
 }
 
 // renamedFieldsMax limits the notices about one value.

@@ -143,10 +143,10 @@ const DELAYS: Record<string, (wf: Workflow) => Promise<unknown>> = {
 };
 for (const [name, delay] of Object.entries(DELAYS)) {
   test(`${name} in a parallel branch only warns`, async () => {
-    let effects = 0;
+    const effects: string[] = [];
     const run = await start(async (wf) => {
-      await Promise.all([wf.signal("first"), delay(wf).then(() => wf.step("late", () => ++effects)).then(() => wf.signal("second"))]);
-      return wf.step("last", () => ++effects);
+      await Promise.all([wf.signal("first"), delay(wf).then(() => wf.step("late", () => effects.push("late"))).then(() => wf.signal("second"))]);
+      return wf.step("last", () => effects.push("last"));
     });
     await run.waitsFor("second");
     await run.signal("first");
