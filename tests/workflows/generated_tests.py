@@ -70,8 +70,13 @@ def check(program, state, events, acknowledged):
     assert state["status"] in [planned] + ["cancelled"] * program.is_cancelled, state
     assert state["status"] != "failed" or state["error"]["reason"] == "PLANNED", state
     for warning in state.get("warnings", []):
-        assert warning["reason"] in ("STEP_NOT_AWAITED", "OVERLAPPING_WAITS"), warning
-        assert warning["message"].split('"')[1].split("/")[-1] in program.native_rivals, warning
+        assert '"' in warning["message"], warning
+        name = warning["message"].split('"')[1].split("/")[-1]
+        if warning["reason"] == "RESULT_AFTER_TIMEOUT":
+            assert "timeout_ms" in program.steps[name], warning
+        else:
+            assert warning["reason"] in ("STEP_NOT_AWAITED", "OVERLAPPING_WAITS"), warning
+            assert name in program.native_rivals, warning
     effects = Effects(program, events)
     effects.check_replays()
     effects.check_signals(acknowledged, state.get("unread", {}))
