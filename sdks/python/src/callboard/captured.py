@@ -9,7 +9,7 @@ import functools
 import hashlib
 from datetime import date, timedelta
 from decimal import Decimal
-from types import FunctionType
+from types import CellType, FunctionType
 from typing import Any
 from uuid import UUID
 
@@ -28,14 +28,25 @@ def describe(body: object) -> str:
     return f"{_digest(shape)}:{_digest(values)}" if any(values) else ""
 
 
+def is_own_function(body: Any) -> bool:
+    """The adapters of this package capture generated ids, and restore what their steps change."""
+    return isinstance(body, FunctionType) and not str(body.__module__).startswith(f"{__package__}.")
+
+
+def cells_of(body: Any) -> dict[str, CellType]:
+    """Returns the variables that a function of the application captures, by name."""
+    if not is_own_function(body):
+        return {}
+    return dict(zip(body.__code__.co_freevars, body.__closure__ or (), strict=True))
+
+
 def _variables(body: Any) -> dict[Any, object]:
     if isinstance(body, functools.partial):
         return {**dict(enumerate(body.args)), **body.keywords}
-    # The adapters of this package capture ids that their libraries generate.
-    if not isinstance(body, FunctionType) or str(body.__module__).startswith(f"{__package__}."):
+    if not is_own_function(body):
         return {}
     variables: dict[Any, object] = dict(enumerate(body.__defaults__ or ()))
-    for name, cell in zip(body.__code__.co_freevars, body.__closure__ or (), strict=True):
+    for name, cell in cells_of(body).items():
         with contextlib.suppress(ValueError):  # The function assigns the variable later.
             variables[name] = cell.cell_contents
     return variables

@@ -14,12 +14,13 @@ import sys
 from collections import deque
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
-from types import CellType, FrameType, FunctionType
+from types import CellType, FrameType
 from typing import Any
 
 from google.protobuf.message import Message
 
 from . import foreignwaits
+from .captured import cells_of, is_own_function
 from .losers import current_branch
 
 #: These limits bound the work for each outcome. A change beyond them is not noticed.
@@ -46,7 +47,7 @@ class Receivers:
     def watch(self, name: str, body: object) -> Iterator[None]:
         """Watches the function's objects that are bound to the body of a step."""
         bound = _bound_objects(body)
-        cells = _cells(body)
+        cells = cells_of(body)
         if (bound or cells) and len(self._watches) < WATCHED_STEPS_MAX:
             frames = _frames()
             variables, shared = _variables(frames)
@@ -83,20 +84,9 @@ class Receivers:
 def _bound_objects(body: Any) -> list[object]:
     if isinstance(body, functools.partial):
         return [*_bound_objects(body.func), *body.args, *body.keywords.values()]
-    if _is_own_function(body):
+    if is_own_function(body):
         return list(body.__defaults__ or ())
     return [body.__self__] if hasattr(body, "__self__") else []
-
-
-def _cells(body: Any) -> dict[str, CellType]:
-    if not _is_own_function(body):
-        return {}
-    return dict(zip(body.__code__.co_freevars, body.__closure__ or (), strict=True))
-
-
-def _is_own_function(body: Any) -> bool:
-    """The adapters of this package restore what their steps change."""
-    return isinstance(body, FunctionType) and not str(body.__module__).startswith(f"{__package__}.")
 
 
 def _frames() -> list[FrameType]:

@@ -67,6 +67,8 @@ class StepResult:
 
     def check_checkpoint(self, payload: Payload) -> None:
         """Warns if a deploy has renamed a field of the step's checkpoint."""
+        if not payload.content_type:
+            return
         codec = StepCodec()
         # The step gets such an exception when it reads the checkpoint.
         with contextlib.suppress(Exception):
@@ -108,10 +110,5 @@ def restore(
 
 
 def _warn_of_renamed(execution: Execution, subject: str, fields: list[str]) -> None:
-    if fields:
-        execution.warn(
-            "FIELD_NOT_RESTORED",
-            f"{subject} has the field {fields[0]!r}, which its type no longer reads, and lacks "
-            "another field; if you have renamed the field, keep the old one until its runs have "
-            "finished, or give a Pydantic field an alias",
-        )
+    for message in describe_fields(subject, fields[:1]):
+        execution.warn("FIELD_NOT_RESTORED", message)

@@ -141,7 +141,7 @@ def describe_ignored(codec: Codec[Any], payload: Payload, value: object, subject
 
 
 def describe_fields(subject: str, fields: Iterable[str]) -> list[str]:
-    """Returns the messages for `FIELD_IGNORED`."""
+    """Returns a message for each field that a deploy may have renamed."""
     return [
         f"{subject} has the field {field!r}, which its type no longer reads, and lacks another "
         "field; if you have renamed the field, keep the old one until its runs have finished, or "
