@@ -77,7 +77,9 @@ impl Setbacks {
 
 /// An old run is meant to return to its own code. After a bug, however, a run silently lacks the new version's changes.
 fn warn_of_fallback(cx: &mut Context<'_>, state: &mut RunState, reason: &str) {
-    if !matches!(reason, "CODE_CHANGED" | "ARGUMENTS_CHANGED" | "VALUE_NOT_RESTORED") {
+    let is_old_run = matches!(reason, "CODE_CHANGED" | "ARGUMENTS_CHANGED" | "VALUE_NOT_RESTORED");
+    let has_one_version = cx.build != 0 && cx.builds == [cx.build];
+    if !is_old_run && !has_one_version {
         let text = format!(
             "one version of the code could not continue the run ({reason}), so the node has tried another version; \
              `callboard failures` has the cause"

@@ -2,13 +2,14 @@
 
 use callboard_proto::{
     host::v1::{
-        CallOperation, SignalOperation, StepOperation, StepReport, WorkflowFinish, step_report,
-        workflow_finish, workflow_request::Request, workflow_response::Response,
+        CallOperation, SignalOperation, StepOperation, StepReport, WorkflowFinish, WorkflowRequest,
+        step_report, workflow_finish, workflow_request::Request, workflow_response::Response,
     },
     types::v1::{ActorId, CallError},
 };
+use callboard_workflow::Context;
 
-use crate::fixture::{Fixture, report, signal, step, value};
+use crate::fixture::{Fixture, context, report, signal, step, value};
 
 fn after_steps(names: &[&str]) -> Fixture {
     let mut flow = Fixture::start();
@@ -143,6 +144,21 @@ fn a_bug_in_a_branch_neither_wins_a_race_nor_stops_other_operations() {
         flow.request("r", Request::RaceBranch("a".into()))[0].1,
         Some(Response::Winner("a".into()))
     );
+}
+
+#[test]
+fn an_exception_skips_a_version_only_if_another_one_is_connected() {
+    for (builds, warnings) in [(&[7][..], 0), (&[7, 8], 1)] {
+        let mut flow = Fixture::start();
+        let outcome = Some(workflow_finish::Outcome::Exception(Default::default()));
+        let finish = Request::Finish(WorkflowFinish { outcome, ..Default::default() });
+        let request = WorkflowRequest { request: Some(finish), ..Default::default() };
+        let mut cx = Context { has_other_hosts: true, builds, build: 7, ..context(0) };
+        flow.run.on_request(&mut cx, request.into());
+        flow.run.advance(&mut cx);
+        assert!(cx.changes.avoid_host);
+        assert_eq!(flow.run.state().warnings.len(), warnings);
+    }
 }
 
 #[test]
