@@ -16,6 +16,7 @@ import (
 	"callboard.invalid/callboard/internal/backoff"
 	"callboard.invalid/callboard/internal/branches"
 	"callboard.invalid/callboard/internal/errorchain"
+	"callboard.invalid/callboard/internal/sourcecheck"
 	"callboard.invalid/callboard/pb/hostv1"
 	"callboard.invalid/callboard/pb/typev1"
 )
@@ -35,6 +36,7 @@ var ErrSuspended = errors.New("the run has left this host")
 type execution struct {
 	turn         *turn
 	scheduler    *branches.Scheduler
+	findings     sourcecheck.Findings
 	runningSteps atomic.Int32
 	finishing    atomic.Bool
 	finished     chan turnOutcome
@@ -59,11 +61,14 @@ type turnOutcome struct {
 
 type compensation func(*hostv1.UndoOperation) error
 
-type workflowRunner[In, Out any] func(*Workflow, In) (Out, error)
+type workflowRunner[In, Out any] struct {
+	function func(*Workflow, In) (Out, error)
+	findings func() sourcecheck.Findings
+}
 
-func (f workflowRunner[In, Out]) commit() {}
+func (r workflowRunner[In, Out]) commit() {}
 
-func (f workflowRunner[In, Out]) run(t *turn) (*hostv1.TurnResult, error) {
+func (r workflowRunner[In, Out]) run(t *turn) (*hostv1.TurnResult, error) {
 	in, err := decode[In]("input", t.frame.Payload)
 	if err != nil {
 		return nil, argumentUnreadable(t.Self().Type, err)
@@ -73,11 +78,12 @@ func (f workflowRunner[In, Out]) run(t *turn) (*hostv1.TurnResult, error) {
 	x.requests = requestTable{turn: t, scheduler: x.scheduler}
 	t.execution.Store(x)
 	defer t.executor.attempts.Hold()() // the execution may start an attempt during a drain
+	x.findings = r.findings()
 	context.AfterFunc(t.Context, x.close)
 	root := new(branches.Branch)
 	call := func() (*Payload, error) {
 		x.reportFields(branches.FieldIgnored, "the input", renamedFields[In](t.frame.Payload, true))
-		out, err := f(&Workflow{execution: x, branch: root}, in)
+		out, err := r.function(&Workflow{execution: x, branch: root}, in)
 		if err != nil {
 			return nil, err
 		}

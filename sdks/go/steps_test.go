@@ -71,7 +71,7 @@ func TestACaughtErrorCanBeTheArgumentOfAStep(t *testing.T) {
 		if _, err := changeInStep(wf.Scope("alone"), caught, callboard.Reason); err != nil {
 			return "", err
 		}
-		all := []error{caught, errGone, fmt.Errorf("at %v", time.Now()), httpError{404}, nil}
+		all := []error{caught, errGone, fmt.Errorf("at %v", time.Now()), httpError{404}, nil} //callboard:ignore
 		return changeInStep(wf, all, func(all []error) string { return fmt.Sprint(errors.Is(all[0], errGone), all[1] == errGone) })
 	})
 	equal(t, runResult(t, node)+warnings(t, node).Error(), "true true[]")

@@ -288,6 +288,9 @@ func (wf *Workflow) perform(name string, o *operation) (*hostv1.WorkflowResponse
 		x.locked(func() { x.requests.Notice(branches.ForeignWait, message, true) })
 		return nil, errors.New(message)
 	}
+	for _, finding := range x.findings.OnStack() {
+		x.warn(finding.Reason, finding.Message)
+	}
 	response, err := x.perform(o)
 	if err = cmp.Or(err, x.errorOf(response)); err != nil {
 		if failure, ok := err.(*Error); ok && o.request.Shielded {

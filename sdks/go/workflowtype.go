@@ -6,11 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"sync"
 	"time"
 
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
+	"callboard.invalid/callboard/internal/sourcecheck"
 	"callboard.invalid/callboard/pb/typev1"
 )
 
@@ -143,12 +145,13 @@ type WorkflowType[In, Out any] struct {
 	name     string
 	signals  []AnySignal
 	function func(*Workflow, In) (Out, error)
+	sources  []sourcecheck.Root
 }
 
 // Define binds the workflow to a function. An [Error] from f fails the run, and any other error or a panic blocks it.
 // If signals are given, a run rejects all others.
 func (w WorkflowRef[In, Out]) Define(f func(*Workflow, In) (Out, error), signals ...AnySignal) *WorkflowType[In, Out] {
-	return &WorkflowType[In, Out]{name: w.name, signals: signals, function: f}
+	return &WorkflowType[In, Out]{name: w.name, signals: signals, function: f, sources: sourcecheck.RootsOf(f)}
 }
 
 func (w *WorkflowType[In, Out]) register(r *registry) error {
@@ -174,6 +177,7 @@ func (w *WorkflowType[In, Out]) register(r *registry) error {
 		r.withStreams = append(r.withStreams, w.name)
 	}
 	r.workflows = append(r.workflows, w.name)
-	put(&r.runners, w.name, func(*Payload) runner { return workflowRunner[In, Out](w.function) })
+	run := workflowRunner[In, Out]{w.function, sync.OnceValue(func() sourcecheck.Findings { return sourcecheck.Check(w.sources) })}
+	put(&r.runners, w.name, func(*Payload) runner { return run })
 	return nil
 }

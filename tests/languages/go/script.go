@@ -104,7 +104,7 @@ type scope struct {
 func (s scope) inner(name string) scope { return scope{s.prefix + name + "/", s.notes, s.ctx} }
 
 func runScript(wf *callboard.Workflow, p program) ([]any, error) {
-	return p.run(wf, scope{notes: &notes{execution: rand.Text()}, ctx: context.Background()})
+	return p.run(wf, scope{notes: &notes{execution: rand.Text()}, ctx: context.Background()}) //callboard:ignore
 }
 
 func (p program) run(wf *callboard.Workflow, s scope) ([]any, error) {

@@ -14,6 +14,7 @@ const (
 	OuterHandle       = "OUTER_HANDLE"
 	UnreadException   = "UNREAD_EXCEPTION"
 	ArgumentsChanged  = "ARGUMENTS_CHANGED"
+	OrderChanged      = "ORDER_CHANGED"
 	FieldNotStored    = "FIELD_NOT_STORED"
 	FieldIgnored      = "FIELD_IGNORED"
 	FieldNotRestored  = "FIELD_NOT_RESTORED"

@@ -1,0 +1,104 @@
+package sourcecheck
+
+import (
+	"fmt"
+	"go/ast"
+	"go/token"
+	"go/types"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// writesThrough matches the functions that write to the pointers that they receive.
+var writesThrough = regexp.MustCompile(`^(Unmarshal|Decode|Scan|Sscan|Fscan|Read|Get|Select|Find|First|Load|Store|Add)`)
+
+// findLostAssignment describes a variable that the step of an operation assigns and that other code reads, if there is one.
+func findLostAssignment(f *function, operation *ast.CallExpr) string {
+	for _, step := range stepsOf(f, operation) {
+		code := withCallees(f, step)
+		for _, body := range code {
+			for node := range ast.Preorder(body) {
+				for _, target := range targetsOf(f, node) {
+					if variable := f.owner(target); variable != nil && isLost(f, variable, target, code) {
+						return fmt.Sprintf("a step assigns the variable %q at %s, which a replay does not repeat; return the value "+
+							"from the step", variable.Name(), f.describe(target.Pos()))
+					}
+				}
+			}
+		}
+	}
+	return ""
+}
+
+// stepsOf returns the bodies that an operation receives. Those of its branches belong to other operations.
+func stepsOf(f *function, operation *ast.CallExpr) (steps []*ast.FuncLit) {
+	ast.Inspect(operation, func(node ast.Node) bool {
+		literal, isLiteral := node.(*ast.FuncLit)
+		if !isLiteral {
+			literal = f.closures[f.variable(node)]
+		}
+		if f.steps[literal] {
+			steps = append(steps, literal)
+		}
+		return !isLiteral
+	})
+	return steps
+}
+
+// withCallees returns a body, and the local functions that it uses.
+func withCallees(f *function, body *ast.FuncLit) []*ast.FuncLit {
+	code := []*ast.FuncLit{body}
+	for i := 0; i < len(code); i++ {
+		for _, variable := range f.variablesIn(code[i]) {
+			if callee := f.closures[variable]; callee != nil && !slices.Contains(code, callee) {
+				code = append(code, callee)
+			}
+		}
+	}
+	return code
+}
+
+// targetsOf returns the expressions that a statement or a call changes.
+func targetsOf(f *function, node ast.Node) (targets []ast.Expr) {
+	for _, it := range assignmentsOf(node) {
+		targets = append(targets, it.target)
+	}
+	call, ok := node.(*ast.CallExpr)
+	if !ok {
+		return targets
+	}
+	importPath, name := f.callee(call)
+	isBuiltIn := importPath == "" && slices.Contains([]string{"delete", "clear", "copy"}, types.ExprString(call.Fun))
+	sorts := importPath == "sort" || importPath == "slices" && strings.HasPrefix(name, "Sort") && !strings.HasPrefix(name, "Sorted")
+	for i, argument := range call.Args {
+		address, _ := argument.(*ast.UnaryExpr)
+		if i == 0 && (isBuiltIn || sorts) || address != nil && address.Op == token.AND && writesThrough.MatchString(name) {
+			targets = append(targets, argument)
+		}
+	}
+	return targets
+}
+
+// isLost reports whether the function could miss a change that the code of a step makes.
+func isLost(f *function, variable *types.Var, target ast.Expr, code []*ast.FuncLit) bool {
+	isInside := func(position token.Pos) bool {
+		return slices.ContainsFunc(code, func(body *ast.FuncLit) bool { return contains(body, position) })
+	}
+	if f.isIgnored(target.Pos()) {
+		return false
+	}
+	// A step often uses the function's err as a temporary variable.
+	if !f.owns(variable) || isInside(variable.Pos()) || types.Identical(variable.Type(), types.Universe.Lookup("error").Type()) {
+		return false
+	}
+	if f.isParameter(variable) && (f.variable(target) == nil || variable.Kind() == types.ResultVar) {
+		return true
+	}
+	for node := range ast.Preorder(f.node) {
+		if name, ok := node.(*ast.Ident); ok && f.info.Uses[name] == variable && !isInside(name.Pos()) {
+			return true
+		}
+	}
+	return false
+}

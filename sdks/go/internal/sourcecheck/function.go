@@ -1,0 +1,129 @@
+package sourcecheck
+
+import (
+	"go/ast"
+	"go/types"
+	"slices"
+
+	"callboard.invalid/callboard/internal/branches"
+)
+
+// function is an outermost function that receives a workflow's handle. A replay creates its variables again.
+type function struct {
+	*program
+	node     ast.Node
+	receiver *ast.FieldList // if it belongs to this execution, and not to the whole host
+	header   *ast.FuncType
+	closures map[*types.Var]*ast.FuncLit
+	steps    map[*ast.FuncLit]bool // the bodies of steps and compensations
+	inMaps   []*ast.FuncLit        // stored in a map, like the branches of a race
+}
+
+// workflowFunction returns nil for any other node.
+func (p *program) workflowFunction(node ast.Node) *function {
+	f := &function{program: p, node: node}
+	switch node := node.(type) {
+	case *ast.FuncLit:
+		f.header = node.Type
+	case *ast.FuncDecl:
+		f.header = node.Type
+		if node.Recv.NumFields() == 1 && holdsHandle(p.info.TypeOf(node.Recv.List[0].Type)) {
+			f.receiver = node.Recv
+		}
+	default:
+		return nil
+	}
+	isHandle := func(it *ast.Field) bool { return holdsHandle(p.info.TypeOf(it.Type)) }
+	if f.receiver == nil && !slices.ContainsFunc(f.header.Params.List, isHandle) {
+		return nil
+	}
+	f.findClosures()
+	return f
+}
+
+func (f *function) findClosures() {
+	f.closures = map[*types.Var]*ast.FuncLit{}
+	f.steps = map[*ast.FuncLit]bool{}
+	for node := range ast.Preorder(f.node) {
+		for _, it := range assignmentsOf(node) {
+			literal, isLiteral := it.value.(*ast.FuncLit)
+			if variable := f.variable(it.target); isLiteral && variable != nil {
+				f.closures[variable] = literal
+			} else if element, ok := it.target.(*ast.IndexExpr); isLiteral && ok && f.isMap(element.X) {
+				f.inMaps = append(f.inMaps, literal)
+			}
+		}
+		switch node := node.(type) {
+		case *ast.FuncLit:
+			f.steps[node] = f.steps[node] || f.takes(node.Type, "StepContext")
+		case *ast.CallExpr:
+			for _, body := range f.wrappedBodies(node) {
+				f.steps[body] = true
+			}
+		}
+	}
+}
+
+// isParameter reports whether the function's caller can see a variable.
+func (f *function) isParameter(variable *types.Var) bool {
+	return contains(f.header, variable.Pos()) && variable.Kind() != types.RecvVar || f.receiver != nil && contains(f.receiver, variable.Pos())
+}
+
+// owns reports whether a replay creates a variable again.
+func (f *function) owns(variable *types.Var) bool {
+	return f.isParameter(variable) || contains(f.node, variable.Pos()) && variable.Kind() != types.RecvVar
+}
+
+// inspect visits the code that runs in a replay.
+func (f *function) inspect(visit func(ast.Node)) {
+	ast.Inspect(f.node, func(node ast.Node) bool {
+		if literal, ok := node.(*ast.FuncLit); node == nil || ok && f.steps[literal] {
+			return false
+		}
+		visit(node)
+		return true
+	})
+}
+
+func (f *function) check(findings Findings, helpers helperResults) {
+	unstable := traceUnstable(f, helpers)
+	f.inspect(func(node ast.Node) {
+		call, ok := node.(*ast.CallExpr)
+		if !ok || !f.isOperation(call) || f.isIgnored(call.Lparen) {
+			return
+		}
+		at := f.place(call.Lparen)
+		if message := findLostAssignment(f, call); message != "" {
+			findings[at] = append(findings[at], Finding{branches.ArgumentsChanged, message})
+		}
+		if finding, found := unstable.check(call); found {
+			findings[at] = append(findings[at], finding)
+		}
+	})
+}
+
+// assignment is one target of a statement or a declaration. All targets of a call with several results have that call.
+type assignment struct {
+	target ast.Expr
+	value  ast.Expr
+}
+
+func assignmentsOf(node ast.Node) (all []assignment) {
+	var targets []ast.Expr
+	var values []ast.Expr
+	switch node := node.(type) {
+	case *ast.AssignStmt:
+		targets, values = node.Lhs, node.Rhs
+	case *ast.IncDecStmt:
+		return []assignment{{node.X, node.X}}
+	case *ast.ValueSpec:
+		values = node.Values
+		for _, name := range node.Names {
+			targets = append(targets, name)
+		}
+	}
+	for i := 0; i < len(targets) && len(values) > 0; i++ {
+		all = append(all, assignment{targets[i], values[min(i, len(values)-1)]})
+	}
+	return all
+}
