@@ -36,6 +36,23 @@ const FUNCTIONS: Record<string, [run: (wf: Workflow) => Promise<unknown>, warnin
     },
     /^ARGUMENTS_CHANGED: The step "create" assigns the variable "id"/,
   ],
+  "an object that the step changes": [
+    async (wf) => {
+      const order = { lines: [] as string[] };
+      await wf.step("add", () => order.lines.push("tea"));
+      return order;
+    },
+    /^ARGUMENTS_CHANGED: The step "add" assigns the variable "order"/,
+  ],
+  "a list that the function extends": [
+    async (wf) => {
+      const items = ["tea"];
+      const charged = wf.step("charge", () => items.length);
+      items.push("jam");
+      await charged;
+    },
+    /^ARGUMENTS_CHANGED: The step "charge" reads the variable "items"/,
+  ],
   "a variable that the function reuses": [
     async (wf) => {
       let rows = [1, 2];
@@ -66,6 +83,16 @@ for (const [name, [run, warning]] of Object.entries(FUNCTIONS)) {
     assert.match(await warningsOf(handle), warning);
   });
 }
+
+test("a step that assigns a variable gets its warning without a replay", async (t) => {
+  const [run, warning] = FUNCTIONS["a variable that the step assigns"]!;
+  const flow = defineWorkflow({ name: "Flow", run });
+  const plain = await TestNode.start({ logger: silentLogger, workflows: [flow] });
+  t.after(() => plain.stop());
+  const handle = plain.client.workflow(flow, "a");
+  assert.equal(await handle.run(), "a1");
+  assert.match(await warningsOf(handle), warning);
+});
 
 const OLD = z.object({ coupon: z.string().optional() });
 const NEW = z.object({ voucher: z.string().optional() });

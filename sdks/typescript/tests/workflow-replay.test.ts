@@ -144,9 +144,10 @@ const DELAYS: Record<string, (wf: Workflow) => Promise<unknown>> = {
 for (const [name, delay] of Object.entries(DELAYS)) {
   test(`${name} in a parallel branch only warns`, async () => {
     const effects: string[] = [];
+    const record = (effect: string): number => effects.push(effect);
     const run = await start(async (wf) => {
-      await Promise.all([wf.signal("first"), delay(wf).then(() => wf.step("late", () => effects.push("late"))).then(() => wf.signal("second"))]);
-      return wf.step("last", () => effects.push("last"));
+      await Promise.all([wf.signal("first"), delay(wf).then(() => wf.step("late", () => record("late"))).then(() => wf.signal("second"))]);
+      return wf.step("last", () => record("last"));
     });
     await run.waitsFor("second");
     await run.signal("first");

@@ -1,12 +1,13 @@
 /**
  * Watches the variables of a workflow function that the body of a step captures. Only the inspector can read them, and it
- * is slow, so the SDK does this only on a node that replays after every operation.
+ * is slow, so a busy host watches only a sample of its steps, unless the node replays after every operation.
  */
 import { createHash } from "node:crypto";
 import type { Runtime, Session } from "node:inspector";
 
 import type { WorkflowExecution } from "./execution.js";
 import type { Step } from "./step.js";
+import { fingerprint } from "./values.js";
 
 type Code = (...args: any[]) => unknown;
 type Variables = Map<string, unknown>;
@@ -15,6 +16,29 @@ type Variables = Map<string, unknown>;
 const LOCAL_SCOPE = /^(Closure|Block|Catch)/;
 const IDENTIFIER = /(?<![\w$]|[^.]\.)[A-Za-z_$][\w$]*/g;
 const GROUP = "callboard";
+/** The share of the time that the inspector may use, and how much of it can be saved up. */
+const TIME_SHARE = 0.01;
+const SAVED_MS_MAX = 500;
+const ASSIGNMENT = String.raw`\s*(\+\+|--|([-+*/%&|?]*)=(?![=>]))`;
+const MEMBER = String.raw`(\??\.[\w$]+|\[[^\]]*\])`;
+const CHANGING_METHOD = String.raw`\.(push|pop|shift|unshift|splice|sort|reverse|set|add|delete|clear)\(`;
+
+/** Limits the time that the inspector takes from the host's other work. */
+class TimeBudget {
+  #savedMs = SAVED_MS_MAX;
+  #updatedAt = performance.now();
+
+  get isLeft(): boolean {
+    const now = performance.now();
+    this.#savedMs = Math.min(SAVED_MS_MAX, this.#savedMs + Math.max(0, now - this.#updatedAt) * TIME_SHARE);
+    this.#updatedAt = now;
+    return this.#savedMs > 0;
+  }
+
+  spendSince(start: number): void {
+    this.#savedMs -= performance.now() - start;
+  }
+}
 
 /** Reads closures through an inspector session of this thread, which opens no port and answers synchronously. */
 class ClosureReader {
@@ -70,19 +94,26 @@ class ClosureReader {
 }
 
 let reader: ClosureReader | undefined;
+const budget = new TimeBudget();
 
 /** Finds no variables in a runtime without the inspector. */
 function readClosure(code: Code, isWanted: (name: string) => boolean): Variables {
+  const start = performance.now();
   try {
     reader ??= new ClosureReader(new (process.getBuiltinModule("node:inspector").Session)());
     return reader.read(code, isWanted);
   } catch {
     return new Map();
+  } finally {
+    budget.spendSince(start);
   }
 }
 
 /** Returns a step that reports what `code` captures, and warns if those variables change. */
-export function watchCaptured({ def, branches }: WorkflowExecution, step: Step, code: Code): Step {
+export function watchCaptured({ def, branches, alwaysReplays }: WorkflowExecution, step: Step, code: Code): Step {
+  if (!alwaysReplays && !budget.isLeft) {
+    return step;
+  }
   const captured = new Captured(code, def.run, (problem) => branches.warn("ARGUMENTS_CHANGED", `The step "${step.name}" ${problem}.`));
   return { ...step, settings: { ...step.settings, captured: captured.describe() }, body: (context) => captured.watch(() => step.body(context)) };
 }
@@ -92,6 +123,7 @@ class Captured {
   readonly #body: Code;
   readonly #source: string;
   readonly #requested: Variables;
+  readonly #sizes: Map<string, number | undefined>;
   readonly #onChange: (problem: string) => void;
 
   /** Ignores the variables outside the workflow's function, such as the counters of a test. */
@@ -101,6 +133,7 @@ class Captured {
     const used = new Set(this.#source.match(IDENTIFIER));
     const outer = readClosure(workflow, (name) => used.has(name));
     this.#requested = readClosure(body, (name) => used.has(name) && !outer.has(name));
+    this.#sizes = new Map([...this.#requested].map(([name, value]) => [name, sizeOf(value)]));
     this.#onChange = onChange;
   }
 
@@ -112,12 +145,16 @@ class Captured {
 
   /** Runs an attempt, and reports a variable that the function has assigned since the request, or that the body assigns. */
   async watch(attempt: () => unknown): Promise<unknown> {
-    const [stale] = this.#changed().filter((name) => !this.#assigns(name) && this.#requested.get(name) !== undefined);
+    const resized = [...this.#requested].filter(([name, value]) => sizeOf(value) !== this.#sizes.get(name)).map(([name]) => name);
+    const isRead = (name: string): boolean => !this.#assigns(name) && !this.#modifies(name) && this.#requested.get(name) !== undefined;
+    const stale = [...this.#changed(), ...resized].find(isRead);
     if (stale !== undefined) {
       this.#onChange(`reads the variable "${stale}", which the function has changed since it requested the step; pass the value in "args"`);
     }
+    const objects = [...this.#requested].filter(([name]) => this.#modifies(name)).map(([name, value]) => ({ name, value, before: contentOf(value) }));
     const result = await attempt();
-    const assigned = this.#changed().find((name) => this.#assigns(name));
+    const modified = objects.find(({ value, before }) => contentOf(value) !== before)?.name;
+    const assigned = modified ?? this.#changed().find((name) => this.#assigns(name));
     if (assigned !== undefined) {
       this.#onChange(`assigns the variable "${assigned}", which a replay does not repeat; return the value from the step`);
     }
@@ -130,8 +167,33 @@ class Captured {
   }
 
   #assigns(name: string): boolean {
-    const variable = `(?<![\\w$.])${name.replaceAll("$", "\\$")}(?![\\w$])`;
-    return new RegExp(`${variable}\\s*(\\+\\+|--|([-+*/%&|?]*)=(?![=>]))|(\\+\\+|--)${variable}`).test(this.#source);
+    return new RegExp(`${patternOf(name)}${ASSIGNMENT}|(\\+\\+|--)${patternOf(name)}`).test(this.#source);
+  }
+
+  #modifies(name: string): boolean {
+    const variable = patternOf(name);
+    const changes = [`${variable}${MEMBER}+${ASSIGNMENT}`, `${variable}${MEMBER}*${CHANGING_METHOD}`, `(delete |Object\\.assign\\()${variable}`];
+    return new RegExp(changes.join("|")).test(this.#source);
+  }
+}
+
+function patternOf(name: string): string {
+  return `(?<![\\w$.])${name.replaceAll("$", "\\$")}(?![\\w$])`;
+}
+
+function sizeOf(value: unknown): number | undefined {
+  if (Array.isArray(value)) {
+    return value.length;
+  }
+  return value instanceof Map || value instanceof Set ? value.size : undefined;
+}
+
+/** Returns nothing for an object that is not data, such as the client of a database. */
+function contentOf(value: unknown): string | undefined {
+  try {
+    return Buffer.from(fingerprint([value]).data).toString();
+  } catch {
+    return undefined;
   }
 }
 

@@ -128,7 +128,7 @@ export class Workflow<Signals = AnySignals, Input = unknown, Status = unknown> {
     const body = copy ? (step: StepContext) => run(step, ...ANY_VALUE.decode(copy)) : run;
     const settings = args?.length ? { ...settingsOf(options), arguments: fingerprint(args) } : settingsOf(options);
     const step = { name: this.#fullName(name), shielded: this.#shielded, undo: compensation, settings, codec, resultType: options.result, context, body };
-    return this.#step(this.#execution.alwaysReplays ? watchCaptured(this.#execution, step, run) : step);
+    return this.#step(watchCaptured(this.#execution, step, run));
   }
 
   /** Waits for a duration. */
