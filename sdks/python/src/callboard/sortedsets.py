@@ -37,11 +37,16 @@ def _keeps_order(kind: _S) -> _S:
 
 @_keeps_order
 class _SortedSet(set[Any]):
+    #: The next items to pop, last first. Sorting them for each pop would take quadratic time.
+    _to_pop: list[Any] | None = None
+
     def pop(self) -> Any:
-        if not self:
-            return super().pop()
-        self.remove(first := min(super().__iter__(), key=repr))
-        return first
+        while self:
+            self._to_pop = self._to_pop or list(self)[::-1]
+            if (item := self._to_pop.pop()) in self:
+                self.remove(item)
+                return item
+        return super().pop()
 
     def __iter__(self) -> Iterator[Any]:
         return iter(sorted(super().__iter__(), key=repr))
