@@ -51,7 +51,7 @@ type Host struct {
 	mu            sync.Mutex
 	running       context.Context // nil before Run
 	connecting    context.Context // outlasts running while steps need sessions
-	drainPeriod   context.Context // ends at the drain timeout
+	drainPeriod   context.Context // ends after the drain timeout and the last checkpoints
 	stop          context.CancelFunc
 	view          *discovery.View
 	links         map[string]*link // by route
@@ -86,7 +86,7 @@ func NewHost(config Config, types ...AnyType) (*Host, error) {
 
 // Run serves turns until ctx ends, and reconnects as needed. It then finishes the running turns and steps within the
 // drain timeout, and returns nil. Actions see the values of ctx, but not its cancellation. A step that outlives the
-// drain is aborted, and is reported in the background until it ends.
+// drain is aborted, and is reported in the background until it ends. Its last checkpoint may delay Run by two seconds.
 //
 // Run returns an error if a node rejects the host before any node has accepted it. A host runs only once.
 func (h *Host) Run(ctx context.Context) error {
@@ -107,7 +107,10 @@ func (h *Host) Run(ctx context.Context) error {
 		return errors.New("the host has already run; create another with NewHost")
 	}
 	<-ctx.Done()
-	defer time.AfterFunc(h.config.DrainTimeout, expire).Stop()
+	defer time.AfterFunc(h.config.DrainTimeout, func() {
+		attempts.FlushCheckpoints(h.attempts.Close())
+		expire()
+	}).Stop()
 	select {
 	case <-h.attempts.Empty():
 	case <-drainPeriod.Done():

@@ -116,7 +116,8 @@ func (a *stepAttempt) watch() {
 // report sends the first report in the turn, and any other as an update. It requires the scheduler's lock.
 func (a *stepAttempt) report(report *hostv1.StepReport) {
 	x := a.execution
-	if a.reported || x.turn.Err() != nil {
+	// In the turn, an error from the abort at the end of a drain would count as a failed attempt.
+	if a.reported || x.turn.Err() != nil || x.turn.executor.attempts.IsClosed() {
 		a.updates.UpdateNow()
 		return
 	}

@@ -184,6 +184,13 @@ internal sealed class Script : Workflow<JsonNode, JsonNode>
         {
             attempt.Heartbeat(checkpoint);
         }
+        for (var item = 1; (bool?)it["counts"] == true && attempt.Number == 1; item++)
+        {
+            attempt.Heartbeat(item);
+            attempt.CancellationToken.ThrowIfCancellationRequested();
+            Record("counted");
+            await Task.Delay(10);
+        }
         if (attempt.Number <= Number(it["exit"]))
         {
             System.Diagnostics.Process.GetCurrentProcess().Kill();

@@ -22,6 +22,7 @@ func (*declined) Error() string { return "the payment was declined" }
 type body struct {
 	Write       *writeRequest
 	Checkpoint  any
+	Counts      bool
 	Exit        int
 	Ms          *int64
 	Decline     *int
@@ -55,6 +56,16 @@ func (b body) apply(ctx *callboard.StepContext, wf *callboard.Workflow, line map
 		if err := ctx.Heartbeat(b.Checkpoint); err != nil {
 			return nil, err
 		}
+	}
+	for item := 1; b.Counts && ctx.Attempt == 1; item++ {
+		if err := errors.Join(ctx.Heartbeat(item), ctx.Err()); err != nil {
+			return nil, err
+		}
+		line["event"] = "counted"
+		if err := record(line); err != nil {
+			return nil, err
+		}
+		time.Sleep(10 * time.Millisecond)
 	}
 	if ctx.Attempt <= b.Exit {
 		os.Exit(1)

@@ -1,6 +1,7 @@
 """The workflow `Script` of tests/workflows/README.md, as an HTTP host without an SDK."""
 
 import contextlib
+import itertools
 import json
 import os
 import time
@@ -200,6 +201,13 @@ class Script:
                 write_values(self.execution.turn, it["write"], owner, attempt.aborted)
             if "checkpoint" in it:
                 attempt.update(checkpoint=it["checkpoint"])
+            if it.get("counts") and number == 1:
+                for item in itertools.count(1):
+                    attempt.update(checkpoint=item)
+                    if attempt.aborted.is_set():
+                        raise RuntimeError("aborted")
+                    record(line | {"event": "counted"})
+                    time.sleep(0.01)
             if number <= it.get("exit", 0):
                 os._exit(1)
             if "ms" in it:

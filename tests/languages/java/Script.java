@@ -239,6 +239,14 @@ record Script(Workflow<JsonNode> wf, String scope, Notes notes) {
     if (body.has("checkpoint")) {
       step.heartbeat(body.get("checkpoint"));
     }
+    for (int item = 1; body.path("counts").asBoolean() && step.attempt() == 1; item++) {
+      step.heartbeat(item);
+      if (step.cancellation().isCancelled()) {
+        throw new InterruptedException();
+      }
+      append(event.put("event", "counted"));
+      Thread.sleep(10);
+    }
     if (step.attempt() <= body.path("exit").asInt()) {
       Runtime.getRuntime().halt(1);
     }

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import itertools
 import json
 import os
 import time
@@ -174,6 +175,13 @@ async def body(wf: Workflow, it: Fields, line: Fields, event: str, value: Any, *
         await write_values(wf.write_stream(tokens, it["write"]["key"]), it["write"])
     if "checkpoint" in it:
         attempt.heartbeat(it["checkpoint"])
+    if it.get("counts") and attempt.number == 1:
+        for item in itertools.count(1):
+            attempt.heartbeat(item)
+            if attempt.aborted.is_set():
+                raise RuntimeError("aborted")
+            record(wf, line, "counted")
+            await asyncio.sleep(0.01)
     if attempt.number <= it.get("exit", 0):
         os._exit(1)
     if "ms" in it:

@@ -18,7 +18,7 @@ const (
 	unconfirmedMax = time.Hour
 	// closedUnconfirmedMax replaces it in a stopped host, once the body has ended without a result.
 	closedUnconfirmedMax = 30 * time.Second
-	// checkpointTimeout is how long the report of a failure waits for the confirmation of the last checkpoint.
+	// checkpointTimeout is how long a failure's report, or the end of a drain, waits until the last checkpoint is confirmed.
 	checkpointTimeout = 2 * time.Second
 	// abortedHoldMax is how long a drain waits for a body that ignores its abort.
 	abortedHoldMax = 30 * time.Second
@@ -78,21 +78,39 @@ func (a *Attempt) SetCheckpoint(checkpoint *typev1.Payload) {
 // End records the outcome of the body. After a failure, it first waits until the next attempt would get the checkpoint.
 func (a *Attempt) End(report *hostv1.StepReport) {
 	// An error that the host's shutdown has caused must not fail the step.
-	if e := report.GetError(); e.GetCrashed() && a.Context.Err() != nil || e != nil && a.registry.lifetime.Err() != nil {
+	if e := report.GetError(); e.GetCrashed() && a.Context.Err() != nil || e != nil && a.registry.IsClosed() {
 		report = new(hostv1.StepReport)
+	}
+	if a.listed != nil && report.GetValue() == nil {
+		a.flushCheckpoint()
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if stored := a.stored; a.checkpoint != nil && a.listed != nil && report.GetValue() == nil {
-		a.mu.Unlock()
-		a.UpdateNow()
-		select {
-		case <-stored:
-		case <-time.After(checkpointTimeout):
-		}
-		a.mu.Lock()
-	}
 	a.report = report
+}
+
+// FlushCheckpoints sends the unconfirmed checkpoints of attempts from [Registry.Close], and waits for their confirmation.
+func FlushCheckpoints(attempts []*Attempt) {
+	var flushes sync.WaitGroup
+	for _, a := range attempts {
+		flushes.Go(a.flushCheckpoint)
+	}
+	flushes.Wait()
+}
+
+func (a *Attempt) flushCheckpoint() {
+	a.mu.Lock()
+	checkpoint, stored := a.checkpoint, a.stored
+	a.mu.Unlock()
+	if checkpoint == nil {
+		return
+	}
+	a.UpdateNow()
+	select {
+	case <-stored:
+	case <-a.listed.Done():
+	case <-time.After(checkpointTimeout):
+	}
 }
 
 // UpdateNow sends an update without waiting for the interval.
@@ -151,7 +169,7 @@ func (a *Attempt) update() {
 		}
 	}
 	limit := unconfirmedMax
-	if a.registry.lifetime.Err() != nil && a.report != nil && a.report.GetValue() == nil {
+	if a.registry.IsClosed() && a.report != nil && a.report.GetValue() == nil {
 		limit = closedUnconfirmedMax
 	}
 	if result.GetDone() || time.Since(a.confirmedAt) > limit {

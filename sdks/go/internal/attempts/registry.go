@@ -59,6 +59,9 @@ func (r *Registry) Close() []*Attempt {
 	return slices.Collect(maps.Keys(r.attempts))
 }
 
+// IsClosed reports whether [Registry.Close] was called.
+func (r *Registry) IsClosed() bool { return r.lifetime.Err() != nil }
+
 func (r *Registry) list(a *Attempt) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -23,7 +23,7 @@ from .turnprotocols import Link
 from .workflowstep import Attempt, RunningStep, StepBody
 
 UPDATE_SECONDS = 1.0
-#: How long a failed attempt waits for the node to confirm its last checkpoint.
+#: How long a failed attempt, or the end of a drain, waits until the last checkpoint is confirmed.
 CHECKPOINT_SECONDS_MAX = 2.0
 #: An attempt is given up after this time without contact with its run.
 UNREACHABLE_SECONDS_MAX = 3600.0
@@ -44,7 +44,7 @@ class Attempts:
         self.tasks: set[asyncio.Task[pb.StepReport]] = set()
         #: The tasks that report unstarted steps, with the times at which they began.
         self._unstarted: dict[asyncio.Task[None], float] = {}
-        self._is_closed = False
+        self.is_closed = False
 
     @property
     def is_empty(self) -> bool:
@@ -53,7 +53,7 @@ class Attempts:
 
     def report_unstarted(self, update: pb.StepUpdate) -> None:
         """Tells the run that a body will never start, so that the step keeps its only attempt."""
-        if not self._is_closed:
+        if not self.is_closed:
             task = asyncio.create_task(self._repeat(update))
             self._unstarted[task] = task.get_loop().time()
             task.add_done_callback(self._unstarted.pop)
@@ -73,11 +73,17 @@ class Attempts:
 
     def close(self) -> None:
         """Aborts all attempts, because the host stops. They stay unconfirmed."""
-        self._is_closed = True
+        was_closed, self.is_closed = self.is_closed, True
         for attempt in list(self.unconfirmed):
             attempt.abort()
-        for task in (*self.tasks, *self._unstarted):
-            task.cancel()
+        # A second cancellation would interrupt the clean-up of a body.
+        if not was_closed:
+            for task in (*self.tasks, *self._unstarted):
+                task.cancel()
+
+    async def flush_checkpoints(self) -> None:
+        """Waits a short time for the confirmation of the last checkpoint of each attempt."""
+        await asyncio.gather(*(attempt.flush_checkpoint() for attempt in self.unconfirmed))
 
     def forget(self) -> None:
         """Ends the updates of all attempts."""
@@ -195,8 +201,10 @@ class HostedAttempt:
     async def _run(self, traced: Turn) -> pb.StepReport:
         report = await self._step.run(self._update.run, traced)
         if report.HasField("error"):
-            await self._flush_checkpoint()
+            await self.flush_checkpoint()
         was_aborted = self.aborted_at < math.inf and report.error.crashed
+        # An error that the host's shutdown has caused must not fail the step.
+        was_aborted |= self._attempts.is_closed and report.HasField("error")
         self._update.report.SetInParent()
         if not was_aborted:
             self._update.report.CopyFrom(report)
@@ -204,7 +212,8 @@ class HostedAttempt:
             self.update()
         return report
 
-    async def _flush_checkpoint(self) -> None:
+    async def flush_checkpoint(self) -> None:
+        """Sends an unconfirmed checkpoint, and waits a short time for its confirmation."""
         # An abort may have cancelled this task just as its body ended.
         with contextlib.suppress(asyncio.TimeoutError, asyncio.CancelledError):
             await asyncio.sleep(0)  # Runs a `_save` that is still queued.

@@ -250,6 +250,9 @@ class Connections:
             if not has_turns and not self.executor.attempts.delay_drain():
                 break
             await asyncio.sleep(DRAIN_POLL_SECONDS)
+        if not self._stopping and self.executor.attempts.delay_drain():
+            self.executor.attempts.close()
+            await self.executor.attempts.flush_checkpoints()
         return max(0, deadline - now())
 
     async def disconnect(self, permanent: bool, timeout: float) -> None:

@@ -353,6 +353,9 @@ class Execution:
             if not task.done():
                 attempt.abort()
                 await asyncio.wait([task], timeout=stop.result().stop_within_ms / 1000)
+        if self._attempts.is_closed:
+            # In the turn, an error from the host's shutdown would count as a failed attempt.
+            return
         self._branches.report_changed_receivers()
         report = task.result() if task.done() else pb.StepReport()
         operation.request = pb.WorkflowRequest(name=name, report=report)

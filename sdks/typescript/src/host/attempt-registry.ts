@@ -14,7 +14,7 @@ import { writePayload } from "./stream-writes.js";
 export const UPDATE_MS = 1_000;
 /** All attempts share one timer, which is also their clock, because most end before their first update. */
 const TICK_MS = 250;
-/** How long a failed attempt waits for the node to confirm its last checkpoint. */
+/** How long a failed attempt, or the end of a drain, waits for the node to confirm the last checkpoint. */
 const CHECKPOINT_MAX_MS = 2_000;
 /** An attempt is given up after this time without contact with its run. */
 const UNREACHABLE_MAX_MS = 3_600_000;
@@ -59,14 +59,30 @@ export class AttemptRegistry implements AttemptReporter {
     this.#unstarted.forEach((step) => void this.#reportUnstarted(step));
   }
 
-  /** Aborts all attempts, because the host has stopped. Calls `onLateEnd` for each later end that matters to its run. */
-  close(onLateEnd: (attempt: Attempt) => void): void {
-    for (const attempt of this.#attempts.keys()) {
-      this.#abandoned.set(attempt, onLateEnd);
+  /** Aborts the bodies that outlast a drain, and waits a short time for the confirmation of their last checkpoints. */
+  async abortAndFlush(): Promise<void> {
+    const running = [...this.#attempts.keys()].filter(({ report }) => report === undefined);
+    for (const attempt of running) {
+      // In the turn, an error from the abort would count as a failed attempt.
+      attempt.detach();
       attempt.abort();
     }
+    await Promise.all(running.map((attempt) => this.flushCheckpoint(attempt)));
+  }
+
+  /** Aborts all attempts, because the host has stopped. Calls `onLateEnd` for each later end that matters to its run. */
+  close(onLateEnd: (attempt: Attempt) => void): void {
+    const attempts = [...this.#attempts.keys()];
     this.#attempts.clear();
     this.#unstarted.clear();
+    for (const attempt of attempts) {
+      this.#abandoned.set(attempt, onLateEnd);
+      attempt.abort();
+      // The body may have ended during `abortAndFlush`.
+      if (attempt.abortedAt !== undefined) {
+        void this.update(attempt);
+      }
+    }
   }
 
   add(attempt: Attempt): void {

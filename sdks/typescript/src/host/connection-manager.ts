@@ -108,6 +108,9 @@ export class ConnectionManager implements ConnectionEvents {
       while (this.#config.workflows.size > 0 && !this.#drainSteps(permanent) && performance.now() < deadline) {
         await pause(DRAIN_POLL_MS, undefined);
       }
+      if (this.#config.attempts.delaysDrain) {
+        await this.#config.attempts.abortAndFlush();
+      }
       this.#stopping = true;
       clearTimeout(this.#nextTick);
       const links = [...this.#connections.values()];

@@ -136,6 +136,9 @@ export class Attempt implements StepContext {
 
   /** Passes the outcome to `onReport`. Until then, lets the node stop the attempt. */
   watch(onReport: (report: StepReport) => void): void {
+    if (this.#isDetached) {
+      return;
+    }
     if (this.report !== undefined) {
       this.isReported = true;
       return onReport(this.report);

@@ -187,6 +187,7 @@ defmodule Script do
     record(event)
     if it["write"], do: Writer.write(wf, it["write"])
     if is_map_key(it, "checkpoint"), do: heartbeat!(it["checkpoint"])
+    if it["counts"] && attempt.number == 1, do: count(1, event)
     if attempt.number <= (it["exit"] || 0), do: System.halt(1)
     if it["ms"], do: work(it["ms"], event)
     if it["until"], do: await_file(it["until"], event)
@@ -209,6 +210,19 @@ defmodule Script do
   defp work(ms, event) do
     Process.sleep(ms)
     record(%{event | event: if(event.event == "undo", do: "undone", else: "ended")})
+  end
+
+  defp count(item, event) do
+    heartbeat!(item)
+
+    receive do
+      {:EXIT, _pid, :shutdown} -> raise "aborted"
+    after
+      0 -> record(%{event | event: "counted"})
+    end
+
+    Process.sleep(10)
+    count(item + 1, event)
   end
 
   defp await_file(name, event) do

@@ -245,6 +245,17 @@ async fn body(
     if let Some(checkpoint) = it.get("checkpoint") {
         context.heartbeat(checkpoint)?;
     }
+    if it["counts"] == true && attempt.number == 1 {
+        event["event"] = "counted".into();
+        for item in 1_u32.. {
+            context.heartbeat(&item)?;
+            if context.is_aborted() {
+                return Err("aborted".into());
+            }
+            record(&event)?;
+            sleep(Duration::from_millis(10)).await;
+        }
+    }
     if attempt.number <= number(&it["exit"]) {
         process::exit(1);
     }

@@ -13,6 +13,7 @@ import { tokens, writeAll } from "./writer.js";
 interface Body {
   write?: Write;
   checkpoint?: unknown;
+  counts?: boolean;
   exit?: number;
   ms?: number;
   decline?: number;
@@ -182,6 +183,12 @@ async function runBody(wf: Workflow, body: Body, step: StepContext, line: { even
   record(line.event);
   if (body.write) await writeAll(await step.writeStream(tokens, body.write.key), body.write);
   step.heartbeat(body.checkpoint);
+  for (let item = 1; body.counts && step.attempt === 1; item++) {
+    step.heartbeat(item);
+    step.signal.throwIfAborted();
+    record("counted");
+    await setTimeout(10);
+  }
   if (step.attempt <= (body.exit ?? 0)) process.kill(process.pid, "SIGKILL");
   if (body.ms !== undefined) {
     await setTimeout(body.ms);

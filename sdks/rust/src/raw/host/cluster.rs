@@ -100,6 +100,9 @@ impl Cluster {
             updates.drain_timed_out.cancel();
             updates.uninterruptible.close();
             updates.uninterruptible.wait().await;
+            updates.aborting.cancel();
+            updates.flushes.close();
+            updates.flushes.wait().await;
         };
         tokio::select! {
             () = self.drained() => {}

@@ -28,6 +28,10 @@ pub(super) struct Updates {
     /// The attempts for which the host keeps its sessions even after the drain timeout.
     pub(super) uninterruptible: TaskTracker,
     pub(super) drain_timed_out: CancellationToken,
+    /// Cancelled to abort the attempts that outlast the drain. Their turns send no further requests.
+    pub(super) aborting: CancellationToken,
+    /// The attempts that may have to send a last checkpoint after that abort.
+    pub(super) flushes: TaskTracker,
     /// Changes when a session has registered.
     pub(super) registrations: watch::Sender<()>,
     state: Mutex<State>,

@@ -23,7 +23,7 @@ pub(super) const UNREACHABLE_TIMEOUT: Duration = Duration::from_hours(1);
 const ABORTED_DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a draining host tries to report an uninterruptible body that has ended.
 const LAST_REPORT_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long the report of a failure waits until the last checkpoint is confirmed.
+/// How long the report of a failure, or the end of a drain, waits until the last checkpoint is confirmed.
 const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(2);
 const CHECKPOINT_BYTES_MAX: u32 = 16 << 10;
 const WRITE_RETRY_DELAY: Duration = Duration::from_millis(200);
@@ -185,7 +185,10 @@ impl RunningAttempt {
     /// Records how the body has ended. An empty report stands for an abort. Only the first call counts.
     pub fn end(&self, mut report: StepReport) {
         self.0.turn.fit_report(&mut report);
-        if self.is_stopped() && matches!(&report.outcome, Some(Outcome::Error(it)) if it.crashed) {
+        let is_shutdown = self.0.turn.0.run.link.updates.aborting.is_cancelled();
+        if let Some(Outcome::Error(error)) = &report.outcome
+            && (is_shutdown || error.crashed && self.is_stopped())
+        {
             report = StepReport::default();
         }
         self.0.progress.send_modify(|progress| _ = progress.report.get_or_insert(report));
@@ -258,6 +261,7 @@ impl RunningAttempt {
         let mut registrations = turn.0.run.link.updates.registrations.subscribe();
         let mut turn_end = pin!(turn.cancelled().fuse());
         let mut drain_release = pin!(self.release_after_abort(work).fuse());
+        let mut drain_end = pin!(self.abort_after_drain().fuse());
         let mut results = FuturesUnordered::new();
         let mut reached_at = Instant::now();
         let mut due = reached_at + UPDATE_INTERVAL;
@@ -268,6 +272,7 @@ impl RunningAttempt {
                 () = &mut turn_end => {}
                 _ = registrations.changed() => {}
                 () = &mut drain_release => {}
+                () = &mut drain_end => continue,
                 Some(result) = results.next() => {
                     match result {
                         Some(StepUpdateResult { done: true, .. }) => return,
@@ -285,6 +290,23 @@ impl RunningAttempt {
     async fn release_after_abort(&self, _work: TaskTrackerToken) {
         self.stopped().await;
         sleep(ABORTED_DRAIN_TIMEOUT).await;
+    }
+
+    /// Aborts the body at the end of a drain, and keeps the sessions open for an unconfirmed checkpoint.
+    async fn abort_after_drain(&self) {
+        let updates = &self.0.turn.0.run.link.updates;
+        let _flush = updates.flushes.token();
+        updates.aborting.cancelled().await;
+        self.stop();
+        if self.0.progress.borrow().checkpoint.is_some() {
+            self.0.update_now.notify_one();
+            let flush = async {
+                // The endpoint of a proxy sets further checkpoints until the abort reaches it.
+                self.ended().await;
+                self.flush_checkpoint().await;
+            };
+            drop(timeout(CHECKPOINT_TIMEOUT, flush).await);
+        }
     }
 
     /// Returns the result if the update has reached the run.

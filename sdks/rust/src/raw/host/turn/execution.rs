@@ -42,6 +42,10 @@ impl TurnHandle {
         if progress.is_over() {
             return Err(turn_is_over().into());
         }
+        // The turn ends with its session. A report of the abort would count as a failed attempt.
+        if self.0.run.link.updates.aborting.is_cancelled() {
+            return Ok(());
+        }
         if let Some(Request::Step(step)) = &mut request.request
             && self.ensure_nonce(step)
         {

@@ -12,6 +12,7 @@ import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.concurrent.CompletableFuture;
 import java.util.function.Consumer;
 
 /** The attempts of a host's steps, which outlive sessions, and the sessions for their updates. Confined to the event loop. */
@@ -86,6 +87,12 @@ final class AttemptRegistry {
   void close() {
     closed = true;
     List.copyOf(attempts).forEach(RunningAttempt::abort);
+  }
+
+  /** Runs the callback when the last checkpoints of all attempts are confirmed, or after a short time. */
+  void flushCheckpoints(Runnable callback) {
+    CompletableFuture<?>[] flushes = List.copyOf(attempts).stream().map(RunningAttempt::flushCheckpoint).toArray(CompletableFuture<?>[]::new);
+    CompletableFuture.allOf(flushes).thenRun(() -> loop.nextTick(callback));
   }
 
   boolean isClosed() {

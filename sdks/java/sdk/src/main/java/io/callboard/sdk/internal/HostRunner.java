@@ -113,7 +113,7 @@ public final class HostRunner implements NodeLink.Owner {
           if (attempts.isDraining()) {
             return;
           }
-          loop.later(this::abandonLinks, settings.drainTimeout().toMillis());
+          loop.later(this::onDrainTimeout, settings.drainTimeout().toMillis());
           links.values().forEach(link -> link.session().ifPresent(HostSession::refuseTurns));
           // Running steps need sessions for their updates, so the host keeps reconnecting until they have ended.
           attempts.drain(this::drainLinks);
@@ -134,6 +134,11 @@ public final class HostRunner implements NodeLink.Owner {
     publishHealth();
     all.forEach(NodeLink::drain);
     finishIfDone();
+  }
+
+  private void onDrainTimeout() {
+    attempts.close();
+    attempts.flushCheckpoints(this::abandonLinks);
   }
 
   private void abandonLinks() {

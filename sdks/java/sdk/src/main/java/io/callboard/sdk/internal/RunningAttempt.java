@@ -18,7 +18,7 @@ import java.util.function.Function;
 /** Reports one attempt of a step, in its turn and with updates. Confined to the event loop, unless a method says otherwise. */
 final class RunningAttempt {
   private static final long WATCH_AFTER_MS = 100;
-  /** How long the report of a failure waits for the confirmation of the last checkpoint. */
+  /** How long the report of a failure, or the end of a drain, waits for the confirmation of the last checkpoint. */
   private static final long CHECKPOINT_MS_MAX = 2_000;
   /** How long a drain waits for a body that ignores its abort. */
   private static final long ABORTED_MS_MAX = 30_000;
@@ -35,6 +35,7 @@ final class RunningAttempt {
   private final IoLoop loop;
   /** The checkpoint that no node has confirmed, or null. */
   private final AtomicReference<Payload> checkpoint = new AtomicReference<>();
+  private CompletableFuture<Void> flushed = CompletableFuture.completedFuture(null);
   private Runnable cancelTimer;
   private long confirmedAt = System.nanoTime();
   /** The outcome of the body, or null while it runs. */
@@ -131,6 +132,7 @@ final class RunningAttempt {
       if (!result.hasError()) {
         confirmedAt = System.nanoTime();
         if (checkpoint.compareAndSet(sent, null)) {
+          flushed.complete(null);
           publish();
         }
       }
@@ -141,6 +143,15 @@ final class RunningAttempt {
         abort();
       }
     });
+  }
+
+  /** Sends an unconfirmed checkpoint. The future completes with its confirmation, or after a short time. */
+  CompletableFuture<Void> flushCheckpoint() {
+    if (checkpoint.get() != null && requests.hasUpdates()) {
+      flushed = new CompletableFuture<Void>().completeOnTimeout(null, CHECKPOINT_MS_MAX, TimeUnit.MILLISECONDS);
+      update();
+    }
+    return flushed;
   }
 
   private void tick() {
@@ -187,7 +198,8 @@ final class RunningAttempt {
 
   /** Sends the first report in the turn, and any other as an update. */
   private void report(StepReport report) {
-    if (reportedInTurn || requests.scheduler.isClosed()) {
+    // In the turn, an error from the abort at the end of a drain would count as a failed attempt.
+    if (reportedInTurn || requests.scheduler.isClosed() || registry.isClosed()) {
       update();
       return;
     }
