@@ -205,19 +205,20 @@ def test_the_next_attempt_receives_the_checkpoint(app, key):
         assert [it["checkpoint"] for it in one.events()] == [None, {"row": 7}]
 
 
-def test_a_drain_keeps_the_last_checkpoint(app, monkeypatch):
+@pytest.mark.parametrize("throws", [2, 0], ids=["raises", "returns"])
+def test_a_drain_keeps_the_last_checkpoint(app, monkeypatch, throws):
     monkeypatch.setenv("CALLBOARD_HOST_DRAIN_SECONDS", "1")
     app.deploy("v2")
-    # The second attempt throws, so the step fails if the drain also counts as an attempt.
-    run = app.start(step("a", counts=True, attempts=2, throws=2, pause_ms=1, value=1))
+    # If the second attempt throws, the step fails if the drain also counts as an attempt.
+    run = app.start(step("a", counts=True, attempts=2, throws=throws, pause_ms=1, value=1))
     # The drain then times out between two of the regular updates.
     run.until(lambda _: len(run.events("counted")) >= 30)
     app.hosts["v2"].terminate()
     app.hosts["v2"].wait(TIMEOUT)
     app.deploy("v1")
     assert run.result() == [1]
-    _, second, _ = run.events()
-    assert second["checkpoint"] >= len(run.events("counted"))
+    assert len(run.events()) == max(2, throws + 1)
+    assert run.events()[1]["checkpoint"] >= len(run.events("counted"))
 
 
 @pytest.mark.parametrize("force", [False, True])

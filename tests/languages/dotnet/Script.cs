@@ -187,7 +187,10 @@ internal sealed class Script : Workflow<JsonNode, JsonNode>
         for (var item = 1; (bool?)it["counts"] == true && attempt.Number == 1; item++)
         {
             attempt.Heartbeat(item);
-            attempt.CancellationToken.ThrowIfCancellationRequested();
+            if (attempt.CancellationToken.IsCancellationRequested)
+            {
+                break;
+            }
             Record("counted");
             await Task.Delay(10);
         }

@@ -58,8 +58,8 @@ func (b body) apply(ctx *callboard.StepContext, wf *callboard.Workflow, line map
 		}
 	}
 	for item := 1; b.Counts && ctx.Attempt == 1; item++ {
-		if err := errors.Join(ctx.Heartbeat(item), ctx.Err()); err != nil {
-			return nil, err
+		if ctx.Heartbeat(item) != nil || ctx.Err() != nil {
+			break
 		}
 		line["event"] = "counted"
 		if err := record(line); err != nil {

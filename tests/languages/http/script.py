@@ -205,7 +205,7 @@ class Script:
                 for item in itertools.count(1):
                     attempt.update(checkpoint=item)
                     if attempt.aborted.is_set():
-                        raise RuntimeError("aborted")
+                        break
                     record(line | {"event": "counted"})
                     time.sleep(0.01)
             if number <= it.get("exit", 0):

@@ -32,6 +32,7 @@ import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.locks.LockSupport;
 
 /** The workflow of tests/workflows/README.md, which interprets its input as a program. */
 record Script(Workflow<JsonNode> wf, String scope, Notes notes) {
@@ -242,10 +243,10 @@ record Script(Workflow<JsonNode> wf, String scope, Notes notes) {
     for (int item = 1; body.path("counts").asBoolean() && step.attempt() == 1; item++) {
       step.heartbeat(item);
       if (step.cancellation().isCancelled()) {
-        throw new InterruptedException();
+        break;
       }
       append(event.put("event", "counted"));
-      Thread.sleep(10);
+      LockSupport.parkNanos(10_000_000);
     }
     if (step.attempt() <= body.path("exit").asInt()) {
       Runtime.getRuntime().halt(1);

@@ -179,9 +179,10 @@ async def body(wf: Workflow, it: Fields, line: Fields, event: str, value: Any, *
         for item in itertools.count(1):
             attempt.heartbeat(item)
             if attempt.aborted.is_set():
-                raise RuntimeError("aborted")
+                break
             record(wf, line, "counted")
-            await asyncio.sleep(0.01)
+            with contextlib.suppress(asyncio.CancelledError):
+                await asyncio.sleep(0.01)
     if attempt.number <= it.get("exit", 0):
         os._exit(1)
     if "ms" in it:

@@ -39,6 +39,7 @@ type Attempt struct {
 
 	mu          sync.Mutex
 	report      *hostv1.StepReport
+	afterDrain  bool            // the registry was closed before the body ended
 	checkpoint  *typev1.Payload // nil once it is confirmed
 	stored      chan struct{}   // closed by that confirmation
 	confirmedAt time.Time
@@ -77,8 +78,9 @@ func (a *Attempt) SetCheckpoint(checkpoint *typev1.Payload) {
 
 // End records the outcome of the body. After a failure, it first waits until the next attempt would get the checkpoint.
 func (a *Attempt) End(report *hostv1.StepReport) {
+	afterDrain := a.registry.IsClosed()
 	// An error that the host's shutdown has caused must not fail the step.
-	if e := report.GetError(); e.GetCrashed() && a.Context.Err() != nil || e != nil && a.registry.IsClosed() {
+	if e := report.GetError(); e.GetCrashed() && a.Context.Err() != nil || e != nil && afterDrain {
 		report = new(hostv1.StepReport)
 	}
 	if a.listed != nil && report.GetValue() == nil {
@@ -86,7 +88,7 @@ func (a *Attempt) End(report *hostv1.StepReport) {
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.report = report
+	a.report, a.afterDrain = report, afterDrain
 }
 
 // FlushCheckpoints sends the unconfirmed checkpoints of attempts from [Registry.Close], and waits for their confirmation.
@@ -156,7 +158,7 @@ func (a *Attempt) hasEnded() bool {
 func (a *Attempt) update() {
 	update := proto.CloneOf(a.identity)
 	a.mu.Lock()
-	update.Checkpoint, update.Report = a.checkpoint, a.report
+	update.Checkpoint, update.Report, update.AfterDrain = a.checkpoint, a.report, a.afterDrain
 	a.mu.Unlock()
 	result := a.registry.Exchange(a.listed, update)
 	a.mu.Lock()

@@ -976,7 +976,9 @@ type StepUpdate struct {
 	Missed bool `protobuf:"varint,11,opt,name=missed,proto3" json:"missed,omitempty"`
 	// The StepOperation.nonce of a request whose body the host has not started, and never will, because the turn has
 	// ended. If it is set, only id, run, token and name are read.
-	Unstarted     string `protobuf:"bytes,12,opt,name=unstarted,proto3" json:"unstarted,omitempty"`
+	Unstarted string `protobuf:"bytes,12,opt,name=unstarted,proto3" json:"unstarted,omitempty"`
+	// True if the end of the host's drain has aborted the body before it ended. The abort may have caused its report.
+	AfterDrain    bool `protobuf:"varint,13,opt,name=after_drain,json=afterDrain,proto3" json:"after_drain,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1093,6 +1095,13 @@ func (x *StepUpdate) GetUnstarted() string {
 		return x.Unstarted
 	}
 	return ""
+}
+
+func (x *StepUpdate) GetAfterDrain() bool {
+	if x != nil {
+		return x.AfterDrain
+	}
+	return false
 }
 
 // The answer to a StepUpdate.
@@ -2073,7 +2082,7 @@ const file_callboard_host_v1_workflow_proto_rawDesc = "" +
 	"\x0einvalid_result\x18\x03 \x01(\tH\x00\x12\x13\n" +
 	"\vstack_trace\x18\x04 \x01(\t\x12\x13\n" +
 	"\verror_class\x18\x05 \x01(\tB\t\n" +
-	"\aoutcome\"\xe4\x02\n" +
+	"\aoutcome\"\xf9\x02\n" +
 	"\n" +
 	"StepUpdate\x12\n" +
 	"\n" +
@@ -2090,7 +2099,8 @@ const file_callboard_host_v1_workflow_proto_rawDesc = "" +
 	"\x05write\x18\n" +
 	" \x01(\v2 .callboard.host.v1.CallOperation\x12\x0e\n" +
 	"\x06missed\x18\v \x01(\b\x12\x11\n" +
-	"\tunstarted\x18\f \x01(\t\"\x92\x01\n" +
+	"\tunstarted\x18\f \x01(\t\x12\x13\n" +
+	"\vafter_drain\x18\r \x01(\b\"\x92\x01\n" +
 	"\x10StepUpdateResult\x12\n" +
 	"\n" +
 	"\x02id\x18\x01 \x01(\x04\x12+\n" +

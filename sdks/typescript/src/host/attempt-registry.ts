@@ -65,7 +65,7 @@ export class AttemptRegistry implements AttemptReporter {
     for (const attempt of running) {
       // In the turn, an error from the abort would count as a failed attempt.
       attempt.detach();
-      attempt.abort();
+      attempt.abortAfterDrain();
     }
     await Promise.all(running.map((attempt) => this.flushCheckpoint(attempt)));
   }
@@ -77,7 +77,7 @@ export class AttemptRegistry implements AttemptReporter {
     this.#unstarted.clear();
     for (const attempt of attempts) {
       this.#abandoned.set(attempt, onLateEnd);
-      attempt.abort();
+      attempt.abortAfterDrain();
       // The body may have ended during `abortAndFlush`.
       if (attempt.abortedAt !== undefined) {
         void this.update(attempt);
@@ -111,6 +111,7 @@ export class AttemptRegistry implements AttemptReporter {
       retry: step.settings.retry,
       checkpoint,
       report: attempt.endedByAbort ? NO_REPORT : report,
+      afterDrain: attempt.afterDrain,
     });
     if (error === undefined) {
       entry.reachedAt = this.#now;

@@ -59,6 +59,8 @@ export class Attempt implements StepContext {
   /** When the body was aborted, by the monotonic clock. */
   abortedAt: number | undefined;
   endedByAbort = false;
+  /** True if the end of a drain has aborted the body before it ended. */
+  afterDrain = false;
   unsavedCheckpoint: Payload | undefined;
   readonly execution: WorkflowExecution;
   readonly step: Step;
@@ -188,6 +190,11 @@ export class Attempt implements StepContext {
       (this.#controller ??= new AbortController()).abort();
       this.#writers?.interrupt(this.#controller.signal.reason);
     }
+  }
+
+  abortAfterDrain(): void {
+    this.afterDrain ||= this.report === undefined;
+    this.abort();
   }
 
   confirmCheckpoint(checkpoint: Payload | undefined): void {

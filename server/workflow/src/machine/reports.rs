@@ -28,6 +28,30 @@ pub(super) fn after_stop(report: StepReport) -> StepReport {
     }
 }
 
+/// A body that a drain has aborted may have returned before its work was done. Repeating it is cheap if it has a checkpoint,
+/// and a compensation must be safe to repeat. Any other body may have ignored the abort, and completed its effect.
+pub(super) fn after_drain(
+    cx: &mut Context<'_>,
+    state: &mut RunState,
+    at: usize,
+    report: StepReport,
+) -> StepReport {
+    let pending = &state.waiting.0[at];
+    if pending.stop.is_some() || !matches!(report.outcome, Some(step_report::Outcome::Value(_))) {
+        return after_stop(report);
+    }
+    if pending.is_compensation() || pending.checkpoint.is_some() && !pending.single_attempt {
+        return StepReport::default();
+    }
+    let text = format!(
+        "the step {:?} has returned a result after the end of its host's drain had aborted it, and the run uses that result. If \
+         its code catches the abort, it must raise an error instead; otherwise, increase the host's drain timeout",
+        pending.name
+    );
+    warn(cx, state, "RESULT_AFTER_DRAIN", text);
+    report
+}
+
 /// The body of an attempt that has timed out may have caught its abort, and returned before its work was done.
 pub(super) fn warn_of_overdue_result(
     cx: &mut Context<'_>,

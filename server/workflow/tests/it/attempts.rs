@@ -25,19 +25,20 @@ fn step(attempts_max: u32, timeout_ms: u64) -> Request {
 
 /// Sends an update for the first attempt of the step "a".
 fn update(flow: &mut Fixture, result: Option<&str>) -> (StepUpdateResult, Responses) {
+    update_with(flow, result, StepUpdate::default())
+}
+
+fn update_with(
+    flow: &mut Fixture,
+    result: Option<&str>,
+    fields: StepUpdate,
+) -> (StepUpdateResult, Responses) {
     let report = result.map(|text| match report(text) {
         Request::Report(report) => report,
         other => panic!("unexpected request {other:?}"),
     });
     let token = flow.run.state().token.clone();
-    let update = StepUpdate {
-        token,
-        execution: 1,
-        name: "a".into(),
-        attempt: 1,
-        report,
-        ..Default::default()
-    };
+    let update = StepUpdate { token, execution: 1, name: "a".into(), attempt: 1, report, ..fields };
     let mut answer = StepUpdateResult::default();
     let responses = flow.apply(|run, cx| answer = run.on_update(cx, update));
     (answer, responses)
@@ -71,6 +72,31 @@ fn updates_keep_an_attempt_alive_and_its_result_counts_once() {
     let entries = flow.journal.len();
     assert!(update(&mut flow, Some("paid")).0.done);
     assert_eq!(flow.journal.len(), entries);
+}
+
+#[test]
+fn a_result_after_a_drain_is_dropped_if_the_step_can_resume_and_otherwise_warns() {
+    for (attempts_max, has_checkpoint, is_used) in
+        [(3, true, false), (3, false, true), (1, true, true)]
+    {
+        let mut flow = detached(step(attempts_max, 0));
+        let checkpoint = has_checkpoint.then(|| Value::json(&7).0);
+        let fields = StepUpdate { checkpoint, after_drain: true, ..Default::default() };
+        let (answer, mut responses) = update_with(&mut flow, Some("partial"), fields);
+        assert!(answer.done);
+        responses.extend(pass(&mut flow, 2));
+        let warnings: Vec<_> = flow.run.state().warnings.iter().map(|it| &it.reason).collect();
+        if is_used {
+            assert_eq!(responses, [value("a", "partial")]);
+            assert_eq!(warnings, ["RESULT_AFTER_DRAIN"]);
+        } else {
+            let [(_, Some(Response::Attempt(next)))] = &responses[..] else {
+                panic!("{responses:?}")
+            };
+            assert_eq!(next.checkpoint, Some(Value::json(&7).0));
+            assert!(warnings.is_empty());
+        }
+    }
 }
 
 #[test]

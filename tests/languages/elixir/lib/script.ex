@@ -216,13 +216,13 @@ defmodule Script do
     heartbeat!(item)
 
     receive do
-      {:EXIT, _pid, :shutdown} -> raise "aborted"
+      {:EXIT, _pid, :shutdown} -> :ok
     after
-      0 -> record(%{event | event: "counted"})
+      0 ->
+        record(%{event | event: "counted"})
+        Process.sleep(10)
+        count(item + 1, event)
     end
-
-    Process.sleep(10)
-    count(item + 1, event)
   end
 
   defp await_file(name, event) do

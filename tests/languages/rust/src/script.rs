@@ -250,7 +250,7 @@ async fn body(
         for item in 1_u32.. {
             context.heartbeat(&item)?;
             if context.is_aborted() {
-                return Err("aborted".into());
+                break;
             }
             record(&event)?;
             sleep(Duration::from_millis(10)).await;

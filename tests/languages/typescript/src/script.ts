@@ -185,7 +185,7 @@ async function runBody(wf: Workflow, body: Body, step: StepContext, line: { even
   step.heartbeat(body.checkpoint);
   for (let item = 1; body.counts && step.attempt === 1; item++) {
     step.heartbeat(item);
-    step.signal.throwIfAborted();
+    if (step.signal.aborted) break;
     record("counted");
     await setTimeout(10);
   }

@@ -50,6 +50,8 @@ struct Progress {
     checkpoint_count: u64,
     report: Option<StepReport>,
     is_detached: bool,
+    /// True if the end of a drain has aborted the body before it ended.
+    after_drain: bool,
 }
 
 /// Identifies an execution after its turn has ended, without holding the turn's data.
@@ -185,13 +187,20 @@ impl RunningAttempt {
     /// Records how the body has ended. An empty report stands for an abort. Only the first call counts.
     pub fn end(&self, mut report: StepReport) {
         self.0.turn.fit_report(&mut report);
-        let is_shutdown = self.0.turn.0.run.link.updates.aborting.is_cancelled();
+        let updates = &self.0.turn.0.run.link.updates;
+        let is_shutdown = updates.aborting.is_cancelled();
+        let after_drain = updates.drain_timed_out.is_cancelled() && self.is_stopped();
         if let Some(Outcome::Error(error)) = &report.outcome
             && (is_shutdown || error.crashed && self.is_stopped())
         {
             report = StepReport::default();
         }
-        self.0.progress.send_modify(|progress| _ = progress.report.get_or_insert(report));
+        self.0.progress.send_modify(|progress| {
+            if progress.report.is_none() {
+                progress.report = Some(report);
+                progress.after_drain = after_drain;
+            }
+        });
         if self.0.turn.is_cancelled() || self.0.progress.borrow().is_detached {
             self.0.update_now.notify_one();
         }
@@ -311,11 +320,16 @@ impl RunningAttempt {
 
     /// Returns the result if the update has reached the run.
     async fn send_update(&self) -> Option<StepUpdateResult> {
-        let (checkpoint, count, report) = {
+        let (update, count) = {
             let progress = self.0.progress.borrow();
-            (progress.checkpoint.clone(), progress.checkpoint_count, progress.report.clone())
+            let update = StepUpdate {
+                checkpoint: progress.checkpoint.clone(),
+                report: progress.report.clone(),
+                after_drain: progress.after_drain,
+                ..self.0.identity.clone()
+            };
+            (update, progress.checkpoint_count)
         };
-        let update = StepUpdate { checkpoint, report, ..self.0.identity.clone() };
         let result = self.0.turn.0.run.link.updates.send(update).await;
         let result = result.filter(|it| it.error.is_none())?;
         self.0

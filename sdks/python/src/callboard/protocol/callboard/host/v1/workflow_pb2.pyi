@@ -359,6 +359,7 @@ class StepUpdate(_message.Message):
     WRITE_FIELD_NUMBER: _typing.Literal[10]
     MISSED_FIELD_NUMBER: _typing.Literal[11]
     UNSTARTED_FIELD_NUMBER: _typing.Literal[12]
+    AFTER_DRAIN_FIELD_NUMBER: _typing.Literal[13]
     id: _builtins.int
     """A number that the StepUpdateResult repeats."""
     @_builtins.property
@@ -397,6 +398,8 @@ class StepUpdate(_message.Message):
     """The StepOperation.nonce of a request whose body the host has not started, and never will, because the turn has
     ended. If it is set, only id, run, token and name are read.
     """
+    after_drain: _builtins.bool
+    """True if the end of the host's drain has aborted the body before it ended. The abort may have caused its report."""
     def __init__(
         self,
         *,
@@ -412,6 +415,7 @@ class StepUpdate(_message.Message):
         write: CallOperation | None = ...,
         missed: _builtins.bool | None = ...,
         unstarted: _builtins.str | None = ...,
+        after_drain: _builtins.bool | None = ...,
     ) -> None: ...
     def HasField(self, field_name: _typing.Literal["run", "retry", "checkpoint", "report", "write"]) -> _builtins.bool: ...
 

@@ -37,6 +37,7 @@ final class RunningAttempt {
   private final AtomicReference<Payload> checkpoint = new AtomicReference<>();
   private CompletableFuture<Void> flushed = CompletableFuture.completedFuture(null);
   private Runnable cancelTimer;
+  private boolean endedAfterDrain;
   private long confirmedAt = System.nanoTime();
   /** The outcome of the body, or null while it runs. */
   private StepReport outcome;
@@ -128,7 +129,7 @@ final class RunningAttempt {
     Payload sent = checkpoint.get();
     Optional.ofNullable(sent).ifPresent(update::setCheckpoint);
     Optional.ofNullable(published).ifPresent(update::setReport);
-    registry.exchange(update, result -> {
+    registry.exchange(update.setAfterDrain(endedAfterDrain), result -> {
       if (!result.hasError()) {
         confirmedAt = System.nanoTime();
         if (checkpoint.compareAndSet(sent, null)) {
@@ -179,8 +180,9 @@ final class RunningAttempt {
   }
 
   private void onBodyEnded(StepReport report) {
+    endedAfterDrain = registry.isClosed();
     // An error that the host's shutdown has caused must not fail the step.
-    outcome = registry.isClosed() && report.hasError() ? STOPPED : report;
+    outcome = endedAfterDrain && report.hasError() ? STOPPED : report;
     if (report.hasValue() || checkpoint.get() == null || !requests.hasUpdates()) {
       publish();
     } else {
