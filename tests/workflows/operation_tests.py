@@ -1,5 +1,7 @@
 """Runs under restarts, backups, exports, rollouts, access rules, encryption and quotas."""
 
+import json
+
 import pytest
 
 import processes
@@ -10,9 +12,11 @@ from programs import (
     call,
     child,
     limit,
+    parallel,
     signal,
     sleep,
     step,
+    tell,
     version,
 )
 from script_app import EphemeralNode
@@ -42,6 +46,31 @@ def test_runs_continue_on_their_own_after_the_node_is_killed(own, tmp_path, reco
     assert busy.result() == [None, None, 1, None]
     assert busy.names() == ["a", "c", "c"]
     assert own.ledger("k") == [1]
+
+
+def test_a_restore_keeps_the_idempotency_keys_of_runs_that_a_run_starts(own, tmp_path):
+    own.use(Node(tmp_path / "data"))
+    pay = step("pay")
+    first = [signal("a"), child("unnamed", pay), tell("start", "Script/told/start", [pay])]
+    parent = own.start(parallel(first, [signal("b"), child("c", pay, id="named")])).suspends("b")
+    own.cli("backup", "--full", tmp_path / "backup")
+    data = tmp_path / "restored"
+    assert processes.run("restore", tmp_path / "backup", "--data", data).returncode == 0
+
+    def keys(signals):
+        for name in signals:
+            parent.signal(name)
+        parent.result()
+        own.run("told").result()
+        lines = map(json.loads, (own.folder / "events").read_text().splitlines())
+        return sorted((it["run"], it["key"]) for it in lines if it["event"] == "step")
+
+    original = keys("ab")
+    assert len({key for _, key in original}) == 3
+    own.node.kill()
+    own.close()
+    own.use(Node(data))
+    assert keys("ba") == sorted(2 * original)
 
 
 def test_imported_runs_continue(app, own, tmp_path):

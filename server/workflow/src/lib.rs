@@ -17,7 +17,7 @@ pub use check::ReplayCheck;
 pub use context::{Changes, Context, Count, Now};
 pub use journal::{Entry, Event, Kind};
 pub use machine::{
-    Asked, ENDS_STREAM_ENTRY, ForkSource, Repeats, Run, Start, check_signal_name, fork,
+    Asked, ENDS_STREAM_ENTRY, ForkSource, Repeats, Run, SEED_ENTRY, Start, check_signal_name, fork,
     limiter::{LIMITER_PREFIX, Limiter},
     retry_policy,
 };

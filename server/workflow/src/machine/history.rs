@@ -30,6 +30,8 @@ pub(super) struct History {
     pub(super) signals: Signals,
     /// The ids of the children that a retry continues, by the name of their operation.
     pub(super) retried_children: BTreeMap<String, String>,
+    /// The number of retries of the run.
+    pub(super) retries: u32,
     pub(super) checkpoints: Checkpoints,
     pub(super) order: Order,
     pub(super) undo: UndoStack,
@@ -71,6 +73,7 @@ impl History {
     fn skip(&mut self, entry: &Entry) {
         let rank = Rank::of(self.len, entry);
         self.len += 1;
+        self.retries += u32::from(entry.event == Event::Retried);
         self.checkpoints.on_discarded(entry);
         if entry.kind == Some(Kind::Limit) && entry.ordered && !entry.is_optional {
             self.order.reserve(&entry.name, rank);
@@ -106,7 +109,8 @@ impl History {
                 self.checkpoints = Checkpoints::default();
                 self.source = Some((entry.name, number));
             }
-            Event::Blocked | Event::Retried | Event::Skipped => {}
+            Event::Retried => self.retries += 1,
+            Event::Blocked | Event::Skipped => {}
         }
     }
 

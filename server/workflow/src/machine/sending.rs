@@ -5,6 +5,7 @@ use callboard_types::{
     ActorId, CallError, ErrorKind,
     access::PRINCIPAL_ENTRY,
     limits::{self, KEY_BYTES_MAX},
+    workflows::{SIGNAL_WITH_START, START},
 };
 
 use super::{
@@ -24,6 +25,8 @@ use crate::{
 
 /// The metadata entry with which the node marks a tell that ends a resumable stream.
 pub const ENDS_STREAM_ENTRY: &str = "callboard-ends-stream";
+/// The metadata entry with the seed of a run that this one starts.
+pub const SEED_ENTRY: &str = "callboard-run-seed";
 /// The metadata entry with which a host marks a call whose effect a retry of the run reverses.
 const REPEATABLE_ENTRY: &str = "workflow-repeatable";
 /// The entries of a run's metadata that its calls and children inherit.
@@ -33,6 +36,13 @@ const INHERITED: [&str; 4] = [PRINCIPAL_ENTRY, "traceparent", "tracestate", "bag
 fn new_ticket(state: &RunState, at: usize) -> String {
     let pending = &state.waiting.0[at];
     format!("{}-{}-{}", state.token, pending.number, pending.attempts)
+}
+
+/// Returns a text that is unique to an operation's next attempt. Unlike a ticket, it does not depend on the order of
+/// branches, so a run that is restored from a backup gives its children the same ids and idempotency keys again.
+fn new_seed(state: &RunState, at: usize, history: &History) -> String {
+    let pending = &state.waiting.0[at];
+    digest(&[&state.token, &format!("{} {} {}", history.retries, pending.attempts, pending.name)])
 }
 
 pub(super) fn limiter_of(cx: &Context<'_>, limit: &FlowLimit) -> Address {
@@ -98,6 +108,7 @@ pub(super) fn send(
     history: &History,
 ) {
     let ticket = new_ticket(state, at);
+    let seed = new_seed(state, at, history);
     let pending = &mut state.waiting.0[at];
     pending.ticket.clone_from(&ticket);
     pending.attempts += 1;
@@ -111,7 +122,7 @@ pub(super) fn send(
     if target.key.is_empty() {
         target.key = match pending.kind {
             Kind::Child if let Some(id) = retried => id.clone(),
-            Kind::Child => child_id(cx.actor[2], &pending.name, &ticket),
+            Kind::Child => child_id(cx.actor[2], &pending.name, &seed),
             _ => target.r#type.clone(),
         };
     }
@@ -124,6 +135,9 @@ pub(super) fn send(
     }
     let mut metadata: Metadata = call.metadata.clone().into_iter().collect();
     metadata.remove(PRINCIPAL_ENTRY);
+    if pending.kind == Kind::Child || matches!(call.action.as_str(), START | SIGNAL_WITH_START) {
+        metadata.insert(SEED_ENTRY.into(), seed);
+    }
     let ends_stream = metadata.remove(ENDS_STREAM_ENTRY).is_some();
     pending.repeatable =
         metadata.remove(REPEATABLE_ENTRY).is_some() || ends_stream && pending.kind == Kind::Tell;
@@ -169,9 +183,9 @@ fn check(
     })
 }
 
-/// Derives a child's id. The ticket makes it differ from the children of an earlier run with the parent's id.
-fn child_id(parent: &str, name: &str, ticket: &str) -> String {
+/// Derives a child's id. The seed makes it differ from the children of an earlier run with the parent's id.
+fn child_id(parent: &str, name: &str, seed: &str) -> String {
     let readable = format!("{parent}.{}", name.replace('/', "."));
     let readable = &readable[..readable.floor_char_boundary(KEY_BYTES_MAX / 2)];
-    format!("{readable}.{}", &digest(&[ticket])[..16])
+    format!("{readable}.{}", &digest(&[seed])[..16])
 }

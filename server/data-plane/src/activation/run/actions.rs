@@ -11,8 +11,8 @@ use callboard_types::{
     workflows::{self, *},
 };
 use callboard_workflow::{
-    Context, LIMITER_PREFIX, Limiter, MESSAGE_ACTION, Message, Repeats, Run, STEP_UPDATE_ACTION,
-    Start, Status, Value, Waiter, fork,
+    Context, LIMITER_PREFIX, Limiter, MESSAGE_ACTION, Message, Metadata, Repeats, Run, SEED_ENTRY,
+    STEP_UPDATE_ACTION, Start, Status, Value, Waiter, fork,
 };
 use prost::Message as _;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -227,9 +227,11 @@ fn start(
     if let Some(run) = actor.run_mut() {
         return run.check_input(cx, &input).map(|()| false);
     }
-    let metadata = call.metadata.clone().into_iter().filter(|it| it.0 != WAITER_ENTRY).collect();
-    actor.role =
-        Role::Run(Run::start(cx, Start { input, metadata, parent, seed: seed.to_owned() }).into());
+    let mut metadata: Metadata = call.metadata.clone().into_iter().collect();
+    metadata.remove(WAITER_ENTRY);
+    let given = metadata.remove(SEED_ENTRY).filter(|_| call.caller().is_some());
+    let seed = given.unwrap_or_else(|| seed.to_owned());
+    actor.role = Role::Run(Run::start(cx, Start { input, metadata, parent, seed }).into());
     Ok(true)
 }
 
