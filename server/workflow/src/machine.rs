@@ -15,6 +15,7 @@ pub(crate) mod custom_status;
 mod decisions;
 mod deferred;
 mod delivery;
+mod dropped_fields;
 mod ending;
 pub(crate) mod errors;
 mod execution;
@@ -67,7 +68,7 @@ pub use self::{
     errors::Repeats,
     fork::{ForkSource, fork},
     request::{check_signal_name, retry_policy},
-    sending::ENDS_STREAM_ENTRY,
+    sending::{ENDS_STREAM_ENTRY, SEED_ENTRY},
 };
 use self::{
     ending::End, execution::Execution, history::History, idle_point::IdlePoint, setbacks::Setbacks,
@@ -106,6 +107,8 @@ pub struct Run {
     unclaimed: Unclaimed,
     /// True if no host has received the function. The state cannot show this, because a step's start is not always stored.
     has_not_begun: bool,
+    /// The [`Context::build`] of the last execution.
+    build: u32,
 }
 
 impl Run {
@@ -129,6 +132,7 @@ impl Run {
             setbacks: Setbacks::default(),
             unclaimed: Unclaimed::default(),
             has_not_begun: false,
+            build: 0,
         }
     }
 
@@ -355,6 +359,10 @@ impl Run {
         self.has_not_begun = false;
         execution.host.turn_id = Some(turn_id);
         execution.host.on_activity(cx.now.tick);
+        self.build = cx.build;
+        if self.state.input_build == 0 {
+            self.state.input_build = cx.build;
+        }
         self.state.retention_ms = cx.retention_ms;
         self.state.executions = self.state.executions.saturating_add(1);
         let eager = execution.is_eager(cx, &self.state);
@@ -464,6 +472,7 @@ impl Run {
         let is_idle = state.cancelled && !history.signals.has_delivered();
         state.cancelled_restarts = if is_idle { state.cancelled_restarts + 1 } else { 0 };
         lifecycle::forget_journal(cx, state);
+        dropped_fields::check(cx, state, self.build, [&history.input, &input]);
         self.begin_journal(cx, input, history.metadata);
         let mut events = history.signals.into_unread();
         events.extend(history.decisions.into_cancellation());

@@ -183,6 +183,9 @@ pub struct RunState {
     /// The fingerprints of the conditional notices that hosts have sent outside a replay.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) expected_notices: Vec<String>,
+    /// The build of the code that has written the input with a restart, or has first read it. It is 0 if that is unknown.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) input_build: u32,
     /// What a retry of the failed run would do. Format 1 lacks it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) repair: Option<Box<Repair>>,

@@ -58,6 +58,10 @@ impl Fixture {
 
     /// Starts an execution of a stored run.
     pub(crate) fn load(state: &str, journal: Vec<bytes::Bytes>) -> Self {
+        Self::load_on(0, state, journal)
+    }
+
+    fn load_on(build: u32, state: &str, journal: Vec<bytes::Bytes>) -> Self {
         let entries =
             journal.iter().map(|it| serde_json::from_slice(it).expect("an entry")).collect();
         let run = Run::load(serde_json::from_str(state).expect("a state"));
@@ -67,13 +71,19 @@ impl Fixture {
             run.retry(cx, &Default::default(), "").expect("an unfinished run");
             assert!(run.begin_read());
             run.on_journal(cx, Ok(entries));
+            cx.build = build;
             run.on_dispatched(cx, 1);
         });
         this
     }
 
     pub(crate) fn after_crash(self) -> Self {
-        Self::load(&serde_json::json!(self.run.state()).to_string(), self.journal)
+        self.deployed(0)
+    }
+
+    /// Starts an execution on a host with this build.
+    pub(crate) fn deployed(self, build: u32) -> Self {
+        Self::load_on(build, &serde_json::json!(self.run.state()).to_string(), self.journal)
     }
 
     pub(crate) fn apply(&mut self, input: impl FnOnce(&mut Run, &mut Context<'_>)) -> Responses {
@@ -81,6 +91,7 @@ impl Fixture {
         input(&mut self.run, &mut cx);
         self.run.advance(&mut cx);
         self.journal.extend(cx.changes.log);
+        self.journal.drain(..usize::try_from(cx.changes.trim).expect("a short journal"));
         let mut responses = Vec::new();
         let mut is_asked = false;
         for frame in cx.changes.frames {

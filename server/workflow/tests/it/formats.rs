@@ -54,7 +54,7 @@ fn every_field_of_format_2_is_kept() {
     "token":"t","scope":"x/","held":{"start":5,"end":7}}],
     "failing":true,"isStuck":true,"warnings":[{"reason":"FOREIGN_WAIT","message":"m"}],"customStatus":{"done":1},
     "storedStatus":{"count":2,"binary":{"base64":"CAE="}},"crashes":2,"hasSlowThreads":true,"idleAt":4,"cancelledRestarts":1,
-    "expectedNotices":["1f"],"repair":{"failingAt":3,
+    "expectedNotices":["1f"],"inputBuild":3,"repair":{"failingAt":3,
     "failed":{"repeats":["a"],"moreRepeats":1},"stopped":{"repeats":[],"moreRepeats":0},"handler":"refund"}}"##;
     let entry = r##"{"event":"endedLate","at":6,"name":"a","arguments":"#1f","key":"k","refused":true,"before":2,
     "ordered":true,"afterError":1,"precedesError":true,"lateMs":1,"shielded":true,"follows":"z","checkpoint":{"json":7},

@@ -7,7 +7,8 @@ use callboard_proto::{
     },
     types::v1::{ActorId, CallError},
 };
-use callboard_workflow::Context;
+use callboard_workflow::{Context, Value};
+use serde_json::json;
 
 use crate::fixture::{Fixture, context, report, signal, step, value};
 
@@ -144,6 +145,20 @@ fn a_bug_in_a_branch_neither_wins_a_race_nor_stops_other_operations() {
         flow.request("r", Request::RaceBranch("a".into()))[0].1,
         Some(Response::Winner("a".into()))
     );
+}
+
+#[test]
+fn a_restart_that_drops_a_field_warns_only_on_other_code() {
+    for (build, credit, warnings) in [(7, 50, 0), (8, 0, 0), (8, 50, 1)] {
+        let mut flow = Fixture::start();
+        let inputs = [(7, json!({"month": 1, "credit": credit})), (build, json!({"month": 2}))];
+        for (build, input) in inputs {
+            flow = flow.deployed(build);
+            flow.request("", Request::Restart(Value::json(&input).0));
+        }
+        assert_eq!(flow.run.state().restarts, 2);
+        assert_eq!(flow.run.state().warnings.len(), warnings);
+    }
 }
 
 #[test]
