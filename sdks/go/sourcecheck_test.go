@@ -46,10 +46,18 @@ type checkout struct {
 
 func (c *checkout) price() error { return inStep(c.wf, "price", func() { c.total = 42 }) }
 
+func (b *basket) addUp(*stepContext) (none, error) { fill(&b.Total); return none{}, nil }
+
+func fill(total *int) { *total = 42 }
+
 // shop belongs to the host, so its fields are the outside world.
 type shop struct{ sold int }
 
-func (s *shop) sell(wf *workflow, _ basket) error { return inStep(wf, "sell", func() { s.sold++ }) }
+func (s *shop) sell(wf *workflow, _ basket) error {
+	same := s
+	_ = inStep(wf, "reserve", func() { fill(&same.sold) })
+	return inStep(wf, "sell", func() { s.sold += same.sold })
+}
 
 type sourceCase struct {
 	warning string
@@ -82,6 +90,16 @@ var lostAssignments = map[string]sourceCase{
 	}},
 	"a struct that has the handle": {`assigns the variable "c"`, func(wf *workflow, _ basket) error {
 		return (&checkout{wf: wf}).price()
+	}},
+	"the receiver of a method": {`assigns the variable "own"`, func(wf *workflow, _ basket) error {
+		own := new(basket)
+		_, _ = callboard.Step(wf, "price", own.addUp)
+		return send(wf, "charge", own.Total)
+	}},
+	"a pointer for a helper": {`assigns the variable "total"`, func(wf *workflow, _ basket) error {
+		var total int
+		_ = inStep(wf, "price", func() { fill(&total) })
+		return send(wf, "charge", total)
 	}},
 	"only the step uses it": {"", func(wf *workflow, _ basket) error {
 		attempts := 0

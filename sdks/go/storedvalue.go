@@ -64,6 +64,12 @@ func decodeStored[T any](root string, payload *Payload) (value T, err error) {
 			if err == nil {
 				err = exactjson.UnmarshalWithMessages(root, data, &value)
 			}
+			if err == nil && string(payload.Data) == jsonNull && needsValue(reflect.TypeFor[T]()) {
+				// The parser reads null as the zero value of any type.
+				if zero, _ := exactjson.MarshalWithMessages(root, value); string(zero) != jsonNull && !isCollection(reflect.TypeFor[T]()) {
+					err = fmt.Errorf("the %s is null, which %T cannot hold", root, value)
+				}
+			}
 			return value, err
 		}
 	}
@@ -117,6 +123,8 @@ func restore[T any](x *execution, kind valueKind, name string, payload *Payload)
 	}
 	return value, err
 }
+
+func isCollection(t reflect.Type) bool { return t.Kind() == reflect.Slice || t.Kind() == reflect.Map }
 
 // needsValue reports whether a step with this result type always stores a value.
 func needsValue(t reflect.Type) bool {

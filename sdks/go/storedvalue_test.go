@@ -43,6 +43,16 @@ func TestAHandledErrorOfAStoredResultBlocksTheRun(t *testing.T) {
 	equal(t, fallbacks.Load(), 0)
 }
 
+func TestAStoredNullIsNotReadAsZero(t *testing.T) {
+	node := callboardtest.Start(t, chargeAs[*int](nil, new(atomic.Int32)), journalType(nil))
+	call(t, node.Client, onboard.Start, "")
+	node.Settle()
+	node.Deploy(chargeAs(30, new(atomic.Int32)))
+	node.Advance(10 * time.Minute)
+	_, err := onboard.Result(t.Context(), node.Client, "k")
+	failsWith(t, err, `the stored result of the step "charge" does not fit its type`)
+}
+
 func TestARenamedFieldOfAChildsResultWarns(t *testing.T) {
 	type quote struct{ Amount int }
 	child := callboard.NewWorkflow[none, quote]("Quote").Define(func(*workflow, none) (quote, error) { return quote{4200}, nil })

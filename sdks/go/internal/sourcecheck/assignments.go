@@ -10,25 +10,43 @@ import (
 	"strings"
 )
 
+const (
+	receiverIndex = -1
+	// callDepthMax is how many nested calls are searched for an assignment.
+	callDepthMax = 2
+)
+
 // writesThrough matches the functions that write to the pointers that they receive.
 var writesThrough = regexp.MustCompile(`^(Unmarshal|Decode|Scan|Sscan|Fscan|Read|Get|Select|Find|First|Load|Store|Add)`)
 
 // findLostAssignment describes a variable that the step of an operation assigns and that other code reads, if there is one.
 func findLostAssignment(f *function, operation *ast.CallExpr) string {
+	for _, argument := range operation.Args {
+		method, isMethod := argument.(*ast.SelectorExpr)
+		if isMethod && f.isStepMethod(method) && changes(f.program, f.declared(method.Sel), receiverIndex, 0) {
+			if variable := f.owner(method.X); variable != nil && isLost(f, variable, method, nil) {
+				return describeLoss(f, variable, method)
+			}
+		}
+	}
 	for _, step := range stepsOf(f, operation) {
 		code := withCallees(f, step)
 		for _, body := range code {
 			for node := range ast.Preorder(body) {
-				for _, target := range targetsOf(f, node) {
+				for _, target := range targetsOf(f.program, node, 0) {
 					if variable := f.owner(target); variable != nil && isLost(f, variable, target, code) {
-						return fmt.Sprintf("a step assigns the variable %q at %s, which a replay does not repeat; return the value "+
-							"from the step", variable.Name(), f.describe(target.Pos()))
+						return describeLoss(f, variable, target)
 					}
 				}
 			}
 		}
 	}
 	return ""
+}
+
+func describeLoss(f *function, variable *types.Var, target ast.Expr) string {
+	return fmt.Sprintf("a step assigns the variable %q at %s, which a replay does not repeat; return the value from the step",
+		variable.Name(), f.describe(target.Pos()))
 }
 
 // stepsOf returns the bodies that an operation receives. Those of its branches belong to other operations.
@@ -59,8 +77,8 @@ func withCallees(f *function, body *ast.FuncLit) []*ast.FuncLit {
 	return code
 }
 
-// targetsOf returns the expressions that a statement or a call changes.
-func targetsOf(f *function, node ast.Node) (targets []ast.Expr) {
+// targetsOf returns the expressions that a statement or a call changes. depth counts the calls that lead to it.
+func targetsOf(p *program, node ast.Node, depth int) (targets []ast.Expr) {
 	for _, it := range assignmentsOf(node) {
 		targets = append(targets, it.target)
 	}
@@ -68,7 +86,18 @@ func targetsOf(f *function, node ast.Node) (targets []ast.Expr) {
 	if !ok {
 		return targets
 	}
-	importPath, name := f.callee(call)
+	if callee := p.target(call); p.declarations[callee] != nil {
+		if method, ok := call.Fun.(*ast.SelectorExpr); ok && changes(p, callee, receiverIndex, depth) {
+			targets = append(targets, method)
+		}
+		for i, argument := range call.Args {
+			if changes(p, callee, i, depth) {
+				targets = append(targets, &ast.StarExpr{Star: argument.Pos(), X: argument})
+			}
+		}
+		return targets
+	}
+	importPath, name := p.callee(call)
 	isBuiltIn := importPath == "" && slices.Contains([]string{"delete", "clear", "copy"}, types.ExprString(call.Fun))
 	sorts := importPath == "sort" || importPath == "slices" && strings.HasPrefix(name, "Sort") && !strings.HasPrefix(name, "Sorted")
 	for i, argument := range call.Args {
@@ -80,12 +109,43 @@ func targetsOf(f *function, node ast.Node) (targets []ast.Expr) {
 	return targets
 }
 
+// changes reports whether one of the program's functions writes through its receiver or a parameter.
+func changes(p *program, callee *types.Func, index int, depth int) bool {
+	declaration := p.declarations[callee]
+	if declaration == nil || depth >= callDepthMax || index >= callee.Signature().Params().Len() {
+		return false
+	}
+	parameter := callee.Signature().Recv()
+	if index != receiverIndex {
+		parameter = callee.Signature().Params().At(index)
+	}
+	if parameter == nil || !isReference(parameter.Type()) {
+		return false
+	}
+	for node := range ast.Preorder(declaration.Body) {
+		for _, target := range targetsOf(p, node, depth+1) {
+			if p.owner(target) == parameter && p.variable(target) == nil && !p.isIgnored(target.Pos()) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+func isReference(t types.Type) bool {
+	switch t.Underlying().(type) {
+	case *types.Pointer, *types.Map, *types.Slice:
+		return true
+	}
+	return false
+}
+
 // isLost reports whether the function could miss a change that the code of a step makes.
 func isLost(f *function, variable *types.Var, target ast.Expr, code []*ast.FuncLit) bool {
 	isInside := func(position token.Pos) bool {
-		return slices.ContainsFunc(code, func(body *ast.FuncLit) bool { return contains(body, position) })
+		return contains(target, position) || slices.ContainsFunc(code, func(body *ast.FuncLit) bool { return contains(body, position) })
 	}
-	if f.isIgnored(target.Pos()) {
+	if f.isIgnored(target.Pos()) || f.aliases[variable] && f.variable(target) == nil {
 		return false
 	}
 	// A step often uses the function's err as a temporary variable.

@@ -16,6 +16,7 @@ type function struct {
 	header   *ast.FuncType
 	closures map[*types.Var]*ast.FuncLit
 	steps    map[*ast.FuncLit]bool // the bodies of steps and compensations
+	aliases  map[*types.Var]bool   // the variables that refer to an object of the host, such as a service
 	inMaps   []*ast.FuncLit        // stored in a map, like the branches of a race
 }
 
@@ -43,9 +44,13 @@ func (p *program) workflowFunction(node ast.Node) *function {
 
 func (f *function) findClosures() {
 	f.closures = map[*types.Var]*ast.FuncLit{}
+	f.aliases = map[*types.Var]bool{}
 	f.steps = map[*ast.FuncLit]bool{}
 	for node := range ast.Preorder(f.node) {
 		for _, it := range assignmentsOf(node) {
+			if variable, source := f.variable(it.target), f.owner(it.value); variable != nil && source != nil && isReference(variable.Type()) {
+				f.aliases[variable] = !f.owns(source) || f.aliases[source]
+			}
 			literal, isLiteral := it.value.(*ast.FuncLit)
 			if variable := f.variable(it.target); isLiteral && variable != nil {
 				f.closures[variable] = literal

@@ -114,6 +114,16 @@ func (p *program) target(call *ast.CallExpr) *types.Func {
 	if selector, ok := call.Fun.(*ast.SelectorExpr); ok {
 		name = selector.Sel
 	}
+	return p.declared(name)
+}
+
+// isStepMethod reports whether an expression is a method that can be the body of a step.
+func (p *program) isStepMethod(method *ast.SelectorExpr) bool {
+	declaration := p.declarations[p.declared(method.Sel)]
+	return declaration != nil && p.takes(declaration.Type, "StepContext")
+}
+
+func (p *program) declared(name *ast.Ident) *types.Func {
 	if function, ok := p.info.Uses[name].(*types.Func); ok {
 		return function.Origin()
 	}
