@@ -41,12 +41,12 @@ internal static class WorkflowValueTests
 
     public static async Task AReplayThatCapturesAnotherValueWarns()
     {
-        static Task PayAsync(WorkflowContext wf, string name, Quote quote) => wf.StepAsync(name, _ => (Task)Task.FromResult(quote));
+        static Task PayAsync(WorkflowContext wf, string name, params Quote[] quotes) => wf.StepAsync(name, _ => (Task)Task.FromResult(quotes));
         var executions = 0;
         await using var node = await StartAsync(async (wf, _) =>
         {
-            await PayAsync(wf, "same", new(4200, true));
-            await PayAsync(wf, "other", new(executions++, true));
+            await PayAsync(wf, "same", new Quote(4200, true));
+            await PayAsync(wf, "other", new Quote(executions++, true));
             return "";
         });
         await Run(node).ResultAsync();

@@ -180,6 +180,13 @@ async def captured_random_value(wf: Workflow) -> None:
     await wf.step("book", lambda: str(order))
 
 
+async def wrapped_random_value(wf: Workflow) -> None:
+    async def execute(name: str, function: Any, *arguments: Any) -> Any:
+        return await wf.step(name, lambda: function(*arguments))
+
+    await execute("book", len, {"pages": [Page(text=uuid.uuid4().hex)]})
+
+
 async def partial_of_a_random_value(wf: Workflow) -> None:
     await wf.step("book", functools.partial(str, object=uuid.uuid4().hex))
 
@@ -298,6 +305,7 @@ WARNINGS = {
     changed_through_closure: "ARGUMENTS_CHANGED: .*'pay' has changed a captured variable.*",
     changed_variable: "ARGUMENTS_CHANGED: .*'count' has changed a captured variable.*",
     captured_random_value: 'ARGUMENTS_CHANGED: .*"book" has captured other values.*',
+    wrapped_random_value: 'ARGUMENTS_CHANGED: .*"book" has captured other values.*',
     partial_of_a_random_value: 'ARGUMENTS_CHANGED: .*"book" has captured other values.*',
     harmless_closures: "",
     harmless_receivers: "",

@@ -20,6 +20,10 @@ function countingOutside(): (wf: Workflow) => Promise<unknown> {
   return (wf) => wf.step("count", () => calls++);
 }
 
+function inStep<A>(wf: Workflow, name: string, code: (argument: A) => unknown, ...args: [A]): Promise<unknown> {
+  return wf.step(name, () => code(...args));
+}
+
 const FUNCTIONS: Record<string, [run: (wf: Workflow) => Promise<unknown>, warning: RegExp]> = {
   "a random value": [
     (wf) => {
@@ -28,6 +32,35 @@ const FUNCTIONS: Record<string, [run: (wf: Workflow) => Promise<unknown>, warnin
     },
     /^ARGUMENTS_CHANGED: .*"hold" has captured other values/,
   ],
+  "a random value in the arguments of a wrapper": [(wf) => inStep(wf, "hold", ({ key }) => key, { key: randomUUID() }), /^ARGUMENTS_CHANGED: .*"hold" has captured other values/],
+  "an object that a wrapper's function changes": [(wf) => inStep(wf, "enrich", (order) => (order.zip = 1), { zip: 0 }), /^ARGUMENTS_CHANGED: The step "enrich" captures "args"/],
+  "a field that the step assigns": [
+    (wf) => new (class {
+      #total = 0;
+      add = () => wf.step("add", () => this.#total++);
+    })().add(),
+    /^ARGUMENTS_CHANGED: The step "add" assigns the variable "this"/,
+  ],
+  "an object whose other fields the function changes": [
+    async (wf) => {
+      const job = { region: "eu", started: 0, done: 0 };
+      await Promise.all(["a", "b"].map(async (item) => {
+        const sent = wf.step(item, () => job.region);
+        job.started += 1;
+        job.done += (await sent).length;
+      }));
+    },
+    /^$/,
+  ],
+  "the time": [
+    async (wf) => {
+      const began = Date.now();
+      await wf.step("read", () => Date.now());
+      return began;
+    },
+    /^NATIVE_CLOCK: The function calls Date.now at workflow-captures.test.[jt]s:\d+/,
+  ],
+  "nothing but the clock": [(wf) => wf.step("read", () => Date.now()), /^$/],
   "a variable that the step assigns": [
     async (wf) => {
       let id: string | undefined;

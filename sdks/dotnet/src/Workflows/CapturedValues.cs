@@ -11,6 +11,7 @@ namespace Callboard;
 internal static class CapturedValues
 {
     private const int DepthMax = 3;
+    private const int ItemsMax = 32;
     private static readonly ConcurrentDictionary<Type, FieldInfo[]> Fields = new();
 
     /// <summary>Returns the value for the request's field "captured", or null without such values.</summary>
@@ -37,6 +38,8 @@ internal static class CapturedValues
         DateTimeOffset time => $"{time.UtcTicks}\n",
         string or bool or char or Enum or int or long or double or decimal or Guid or DateOnly or TimeSpan =>
             string.Create(CultureInfo.InvariantCulture, $"{value}\n"),
+        // A helper passes arguments in an array.
+        object[] items when depth > 0 => string.Concat(items.Take(ItemsMax).Select(it => TextOf(it, depth - 1))),
         not null when depth > 0 => string.Concat(Fields.GetOrAdd(value.GetType(), FieldsOf).Select(it => TextOf(it.GetValue(value), depth - 1))),
         _ => "",
     };

@@ -1,4 +1,4 @@
-"""Describes the immutable values that the body of a step captures, which a replay compares."""
+"""Describes the data that the body of a step captures, which a replay compares."""
 
 from __future__ import annotations
 
@@ -7,6 +7,8 @@ import dataclasses
 import enum
 import functools
 import hashlib
+import itertools
+from collections.abc import Callable, Iterable
 from datetime import date, timedelta
 from decimal import Decimal
 from types import CellType, FunctionType
@@ -15,14 +17,29 @@ from uuid import UUID
 
 #: These limits bound the work for each step.
 _ITEMS_MAX = 32
-_DEPTH_MAX = 3
+_DEPTH_MAX = 5
+_VALUES_MAX = 256
 _SCALARS = (str, bytes, int, float, Decimal, UUID, date, timedelta)
 
 
-def describe(body: object) -> str:
+#: The names of the function's own cells, and the ids of the objects that outlive an execution.
+Ownership = tuple[set[str], set[int]]
+
+
+def describe(body: object, find_ownership: Callable[[], Ownership]) -> str:
     """Returns the value for `StepOperation.captured`, which is empty without such values."""
     variables = _variables(body)
-    values = [_text(value, _DEPTH_MAX) for value in variables.values()]
+    cells = cells_of(body)
+    ownership = functools.cache(find_ownership)
+
+    def is_own(name: object, value: object) -> bool:
+        own_cells, shared = ownership()
+        return (name in own_cells or name not in cells) and id(value) not in shared
+
+    values = [
+        _Text(functools.partial(is_own, name)).of(value, _DEPTH_MAX)
+        for name, value in variables.items()
+    ]
     # A deploy that adds a variable or a field must not count as a change of the values.
     shape = [(name, _field_names(value)) for name, value in variables.items()]
     return f"{_digest(shape)}:{_digest(values)}" if any(values) else ""
@@ -52,24 +69,55 @@ def _variables(body: Any) -> dict[Any, object]:
     return variables
 
 
-def _text(value: Any, depth: int) -> str:
-    """Returns an empty text for a mutable value, which other runs may share."""
-    if isinstance(value, enum.Enum):
-        return str(value.name)
-    if isinstance(value, int):  # A huge number has no decimal text.
-        return hex(value)
-    if isinstance(value, _SCALARS):
-        return f"={value!s}"
-    if dataclasses.is_dataclass(type(value)) and value.__dataclass_params__.frozen:
-        value = tuple(getattr(value, field.name, None) for field in dataclasses.fields(value))
-    if depth == 0 or not isinstance(value, tuple):
-        return ""
-    return ",".join(_text(item, depth - 1) for item in value[:_ITEMS_MAX])
+class _Text:
+    """Describes one variable. It leaves out the mutable objects that other runs may share."""
+
+    def __init__(self, is_own: Callable[[object], bool]) -> None:
+        self._is_own = is_own
+        self._values_left = _VALUES_MAX
+
+    def of(self, value: Any, depth: int) -> str:
+        self._values_left -= 1
+        if isinstance(value, enum.Enum):
+            return str(value.name)
+        if isinstance(value, int):  # A huge number has no decimal text.
+            return hex(value)
+        if isinstance(value, _SCALARS):
+            return f"={value!s}"
+        parts = _parts(value) if depth > 0 and self._values_left > 0 else None
+        if parts is None or not (_is_immutable(value) or self._is_own(value)):
+            return ""
+        return ",".join(self.of(part, depth - 1) for part in parts)
+
+
+def _parts(value: Any) -> list[object] | None:
+    """Returns None for an object that is not data."""
+    parts: Iterable[object]
+    if isinstance(value, (tuple, list)):
+        parts = value
+    elif isinstance(value, dict):
+        parts = itertools.chain.from_iterable(value.items())
+    elif names := _field_names(value):
+        # Clients keep their connections and caches in private attributes.
+        parts = (getattr(value, name, None) for name in names if not name.startswith("_"))
+    else:
+        return None
+    try:
+        return list(itertools.islice(parts, _ITEMS_MAX))
+    except RuntimeError:  # The thread of a step has resized it.
+        return None
+
+
+def _is_immutable(value: Any) -> bool:
+    is_record = dataclasses.is_dataclass(type(value))
+    return bool(value.__dataclass_params__.frozen) if is_record else isinstance(value, tuple)
 
 
 def _field_names(value: object) -> list[str]:
     kind = type(value)
-    return [*getattr(kind, "__dataclass_fields__", ()), *getattr(kind, "_fields", ())]
+    holders = ("__dataclass_fields__", "__pydantic_fields__")
+    names = [name for holder in holders for name in getattr(kind, holder, ())]
+    return [*names, *getattr(kind, "_fields", ())] if isinstance(value, tuple) else names
 
 
 def _digest(parts: list[Any]) -> str:

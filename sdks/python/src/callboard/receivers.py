@@ -20,7 +20,7 @@ from typing import Any
 from google.protobuf.message import Message
 
 from . import foreignwaits
-from .captured import cells_of, is_own_function
+from .captured import Ownership, cells_of, is_own_function
 from .losers import current_branch
 
 #: These limits bound the work for each outcome. A change beyond them is not noticed.
@@ -53,7 +53,7 @@ class Receivers:
             variables, shared = _variables(frames)
             own = set(map(id, _reachable(variables, shared))) if bound else set()
             objects = [one for one in bound if id(one) in own and id(one) not in shared]
-            local_names = {it for frame in frames for it in frame.f_code.co_cellvars}
+            local_names = _cell_names(frames)
             objects += [cell for it, cell in cells.items() if it in local_names]
             if objects:
                 self._watches[name] = _Watch(objects, shared)
@@ -79,6 +79,16 @@ class Receivers:
                     "return the new value from the step"
                 )
         return None
+
+
+def find_ownership() -> Ownership:
+    """Finds out which variables and objects belong to the running function."""
+    frames = _frames()
+    return _cell_names(frames), _variables(frames)[1]
+
+
+def _cell_names(frames: list[FrameType]) -> set[str]:
+    return {name for frame in frames for name in frame.f_code.co_cellvars}
 
 
 def _bound_objects(body: Any) -> list[object]:

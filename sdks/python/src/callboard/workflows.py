@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta, timezone
 from typing import TYPE_CHECKING, Any, NoReturn, TypeVar, overload
 
-from . import captured, errorclasses
+from . import captured, errorclasses, receivers
 from .actor import default_codec
 from .codec import Codec, JsonCodec, ReplyCodec, any_payload
 from .declarations import CallHistory, Tool
@@ -132,7 +132,7 @@ class Workflow:
             retry=options.get("retry", RetryPolicy()).to_proto(),
             timeout_ms=millis(options.get("timeout", 0)),
             limit=limit.to_proto() if (limit := options.get("limit")) else None,
-            captured=captured.describe(body),
+            captured=captured.describe(body, receivers.find_ownership),
         )
         if arguments:
             step.arguments.CopyFrom(fingerprint(name, arguments))

@@ -26,6 +26,8 @@ const { setImmediate } = globalThis;
 
 /** How many `setImmediate` calls of the function may hold back one event. A loop that polls would hold it for ever. */
 const YIELDS_MAX = 10_000;
+/** How many calls of `Date.now` in one execution are checked, because each check takes a stack trace. */
+const CLOCK_CHECKS_MAX = 100;
 const ADVICE = "A replay cannot repeat it. Use wf.sleep, wf.race or an operation's timeout instead of a timer, and move I/O into a step.";
 
 /** Counts the iterations of the event loop in which events were handed over. All executions share one immediate for it. */
@@ -49,6 +51,7 @@ export class Branches {
   #stalled = 0;
   #yielding = 0;
   #yields = 0;
+  #clockReads = 0;
   #iteration = -1;
   #waits: Set<NativeWait> | undefined;
   /** The native wait that has ended since the last event. */
@@ -202,6 +205,14 @@ export class Branches {
     const unknown = hasOperations ? undefined : { description: "a promise that is not an operation", uncertain: false };
     const wait = waits.find(({ uncertain }) => !uncertain) ?? waits[0] ?? unknown;
     return wait && { $typeName: "callboard.host.v1.ForeignWait", ...wait };
+  }
+
+  /** Warns if the application's own code reads the clock. Loggers and tracers read it too. */
+  checkClock(): void {
+    const site = ++this.#clockReads > CLOCK_CHECKS_MAX ? undefined : callSite();
+    if (site?.isOfLibrary === false) {
+      this.warn("NATIVE_CLOCK", `The function calls Date.now${site.place}, which has another value in a replay. Use wf.now, or move the call into a step.`);
+    }
   }
 
   /** Sends the first warning of each kind. */

@@ -1,5 +1,5 @@
 /**
- * Wraps the runtime's timers, `fetch` and races, so that an execution learns when its function uses them. For all other
+ * Wraps the runtime's timers, clock, `fetch` and races, so that an execution learns when its function uses them. For all other
  * code, they behave as before. An async hook would need no wrappers, but would slow down every promise.
  */
 import modules from "node:module";
@@ -30,6 +30,7 @@ export function watchForeignWaits(): void {
   wrap(timerPromises.scheduler, "wait", promised("scheduler.wait"));
   wrap(globalThis, "fetch", promised("fetch"));
   wrap(AbortSignal, "timeout", abortTimer);
+  wrap(Date, "now", clock);
   wrap(Promise, "race", race);
   wrap(Promise, "any", race);
   try {
@@ -76,6 +77,11 @@ function promised(construct: string): Hook {
     return promise;
   };
 }
+
+const clock: Hook = (branches, native) => {
+  branches.checkClock();
+  return native();
+};
 
 const immediate: Hook = (branches, native, args) => {
   branches.hold();

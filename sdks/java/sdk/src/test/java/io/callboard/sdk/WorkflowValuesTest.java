@@ -118,7 +118,8 @@ class WorkflowValuesTest {
       Quote same = new Quote(4200, input);
       Quote random = new Quote(4200, UUID.randomUUID().toString());
       wf.step("same", String.class, step -> same.note());
-      wf.step("random", step -> random.note());
+      Object[] arguments = {List.of(random)};
+      wf.step("random", step -> arguments.clone());
       return "";
     });
     run.result();

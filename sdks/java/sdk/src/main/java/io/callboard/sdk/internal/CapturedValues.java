@@ -13,10 +13,13 @@ import java.util.Map;
 import java.util.Set;
 import java.util.UUID;
 import java.util.stream.Collectors;
+import java.util.stream.Stream;
 
 /** Describes the immutable values that the lambda of a step captures, which a replay compares. */
 public final class CapturedValues {
   private static final int DEPTH_MAX = 3;
+  private static final int ITEMS_MAX = 32;
+  private static final List<Class<?>> IMMUTABLE_LISTS = List.of(List.of().getClass(), List.of(1).getClass(), List.of(1).subList(0, 1).getClass());
   private static final Set<Class<?>> SCALARS = Set.of(String.class, Boolean.class, Character.class, Byte.class, Short.class, Integer.class,
       Long.class, Float.class, Double.class, BigDecimal.class, BigInteger.class, UUID.class);
   private static final ClassValue<List<Field>> FIELDS = new ClassValue<>() {
@@ -71,7 +74,18 @@ public final class CapturedValues {
     if (value instanceof Map.Entry<?, ?> entry) {
       return textOf(entry.getKey(), depth - 1);
     }
+    // A helper passes arguments in an array. A mutable list may be shared by all runs.
+    if (value instanceof Object[] items) {
+      return textOfAll(Arrays.stream(items), depth);
+    }
+    if (value instanceof List<?> items && IMMUTABLE_LISTS.contains(value.getClass())) {
+      return textOfAll(items.stream(), depth);
+    }
     return value instanceof Record ? fieldsOf(value, depth) : "";
+  }
+
+  private static String textOfAll(Stream<?> items, int depth) {
+    return items.limit(ITEMS_MAX).map(item -> textOf(item, depth - 1)).collect(Collectors.joining());
   }
 
   private static String digest(String text) {
