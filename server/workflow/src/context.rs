@@ -47,6 +47,8 @@ pub struct Context<'a> {
     pub now: Now,
     /// The retention that the connected hosts declare, or 0 if they declare none.
     pub retention_ms: u64,
+    /// The id of the cluster, which a restore changes.
+    pub cluster_id: &'a str,
     /// True if the execution must end soon, because its host or its node is handing over its work.
     pub is_draining: bool,
     /// True if the node is handing over the run.

@@ -19,6 +19,7 @@ mod dropped_fields;
 mod ending;
 pub(crate) mod errors;
 mod execution;
+mod execution_number;
 mod foreign;
 mod fork;
 mod history;
@@ -367,7 +368,7 @@ impl Run {
         self.state.executions = self.state.executions.saturating_add(1);
         let eager = execution.is_eager(cx, &self.state);
         execution.host.is_eager = eager;
-        let number = if cx.has_old_nodes { 0 } else { self.state.executions };
+        let number = if cx.has_old_nodes { 0 } else { execution_number::latest(cx, &self.state) };
         execution.host.number = number;
         let token = self.state.token.clone();
         Some(WorkflowExecution { token, eager, number, always_replays: cx.always_replays })
@@ -437,7 +438,8 @@ impl Run {
             self.unclaimed = unclaimed;
         }
         cx.changes.frames.clear();
-        state.waiting.interrupt(cx, state.executions, disconnect);
+        let number = execution_number::latest(cx, state);
+        state.waiting.interrupt(cx, number, disconnect);
         let blocked = match self.setbacks.review(cx, state, end) {
             End::Suspended => {
                 cx.changes.must_save = true;

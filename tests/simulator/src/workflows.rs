@@ -103,6 +103,7 @@ impl Conditions {
             before_version_12: false,
             before_version_14: false,
             before_version_15: false,
+            cluster_id: "",
             claimed_at: Default::default(),
             store_is_unusable: false,
         }

@@ -38,7 +38,7 @@ type WorkflowExecution struct {
 	Token string `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
 	// See WorkflowResponse.eager.
 	Eager bool `protobuf:"varint,2,opt,name=eager,proto3" json:"eager,omitempty"`
-	// The execution's number within the run, from 1. It is 0 if a node of the cluster lacks protocol version 1.5. The
+	// An opaque number for the run's execution. It is 0 if a node of the cluster lacks protocol version 1.5. The
 	// host must then send no StepUpdate and no notice, and must abort the execution's attempts when the turn ends.
 	Number uint32 `protobuf:"varint,3,opt,name=number,proto3" json:"number,omitempty"`
 	// True if the node replays the function after every operation. The host can then afford slow checks.

@@ -65,7 +65,7 @@ export class WorkflowExecution implements BranchObserver {
   readonly spec: TurnSpec;
   /** The text from which idempotency keys are derived. */
   readonly token: string;
-  /** The execution's number within the run, or 0 if a node supports no updates and notices. */
+  /** The number that identifies the execution, or 0 if a node supports no updates and notices. */
   readonly number: number;
   /** True if the node replays after every operation, so that slow checks are affordable. */
   readonly alwaysReplays: boolean;

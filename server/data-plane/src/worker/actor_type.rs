@@ -108,7 +108,7 @@ impl TypeState {
     }
 
     /// Builds the environment for a step of an actor's state machine.
-    pub(super) fn env<'a>(&'a self, cx: &Context, shard: u32, key: &'a str) -> Env<'a> {
+    pub(super) fn env<'a>(&'a self, cx: &'a Context, shard: u32, key: &'a str) -> Env<'a> {
         let round = &cx.round;
         let cluster = &cx.shards.catalog().view;
         let state = &self.shards[shard as usize];
@@ -135,6 +135,7 @@ impl TypeState {
             before_version_12: cluster.before_version_12,
             before_version_14: cluster.before_version_14,
             before_version_15: cluster.before_version_15,
+            cluster_id: &cluster.cluster_id,
             claimed_at: state.claimed_at,
             store_is_unusable: cx.store_is_unusable(),
         }

@@ -1,8 +1,9 @@
 //! Notices a restart that loses a field of the input, as after a rollback to code that does not know the field.
 //!
-//! Only the top level is compared, because a nested object is often a map whose entries come and go.
+//! The node cannot tell such a field from an entry that the function has removed from a map, so it checks only the first
+//! restart on other code.
 
-use serde_json::{Map, Value as Json};
+use serde_json::Value as Json;
 
 use super::lifecycle::warn;
 use crate::{context::Context, state::RunState, value::Value};
@@ -17,9 +18,8 @@ pub(super) fn check(
     if std::mem::replace(&mut state.input_build, build) == build {
         return;
     }
-    let Some((old, new)) = fields_of(old).zip(fields_of(new)) else { return };
-    let is_dropped = |(name, value): &(&String, &Json)| !new.contains_key(*name) && !is_zero(value);
-    if let Some((name, _)) = old.iter().find(is_dropped) {
+    let Some((old, new)) = parse(old).zip(parse(new)) else { return };
+    if let Some(name) = find_dropped(&old, &new) {
         let text = format!(
             "after a deploy, a restart has dropped the field {name:?} of the input. Unless the function has cleared it, the \
              code lacks that field, and its value is lost"
@@ -28,7 +28,23 @@ pub(super) fn check(
     }
 }
 
-fn fields_of(input: &Value) -> Option<Map<String, Json>> {
+/// The parser limits the depth of this recursion.
+fn find_dropped<'a>(old: &'a Json, new: &Json) -> Option<&'a String> {
+    match (old, new) {
+        (Json::Object(old), Json::Object(new)) => {
+            old.iter().find_map(|(name, value)| match new.get(name) {
+                Some(kept) => find_dropped(value, kept),
+                None => (!is_zero(value)).then_some(name),
+            })
+        }
+        (Json::Array(old), Json::Array(new)) if old.len() == new.len() => {
+            old.iter().zip(new).find_map(|(old, new)| find_dropped(old, new))
+        }
+        _ => None,
+    }
+}
+
+fn parse(input: &Value) -> Option<Json> {
     input.is_json().then(|| serde_json::from_slice(&input.0.data).ok())?
 }
 

@@ -5,6 +5,7 @@ use callboard_types::limits;
 
 use super::{
     ending::End,
+    execution_number,
     host::HostLink,
     lifecycle::{self, NOTICE_BYTES_MAX},
 };
@@ -86,7 +87,7 @@ pub(super) fn on_missed(cx: &mut Context<'_>, state: &mut RunState, update: &Ste
         advice(&format!("a timer or a busy thread pool before the operation {:?}", update.name));
     let has_waited = std::mem::replace(&mut state.has_slow_threads, true);
     lifecycle::warn(cx, state, FOREIGN_WAIT, text.clone());
-    if has_waited && !state.active && update.execution == state.executions {
+    if has_waited && !state.active && update.execution == execution_number::latest(cx, state) {
         return lifecycle::block(cx, state, Blocked::new(FOREIGN_WAIT, text));
     }
     lifecycle::wake(cx, state);

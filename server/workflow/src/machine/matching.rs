@@ -84,6 +84,13 @@ pub(super) fn check_patches(cx: &mut Context<'_>, state: &mut RunState, history:
         );
         warn(cx, state, "PATCH_IGNORED", text);
     }
+    if let Some((old, new)) = history.patches.first_split() {
+        let text = format!(
+            "the run has taken the old path at `patched` {old:?}, and the new path at {new:?}, because each scope has its own \
+             answer. If both guard one change, call `patched` once, and pass its result on"
+        );
+        warn(cx, state, "PATCH_SPLIT", text);
+    }
 }
 
 /// Keeps an SDK of release 0.2.0, which sends no updates, from replaying an error that has a class.

@@ -13,12 +13,17 @@ pub(super) struct Patches {
     new: BTreeMap<Rank, String>,
     /// Those that the replay has passed, and that the code has not requested since.
     passed: BTreeSet<String>,
+    /// For each name without its scopes, the first patch that has chosen the old code, and the first for the new code.
+    firsts: BTreeMap<String, [Option<String>; 2]>,
 }
 
 impl Patches {
     pub(super) fn on_ended(&mut self, entry: &Entry, rank: Rank) {
         let is_new = entry.value == Some(Value::json(&true));
         self.answers.insert(entry.name.clone(), is_new);
+        let name = entry.name.rsplit('/').next().unwrap_or_default();
+        let firsts = self.firsts.entry(name.to_owned()).or_default();
+        firsts[usize::from(is_new)].get_or_insert_with(|| entry.name.clone());
         if is_new && !entry.is_optional {
             self.new.insert(rank, entry.name.clone());
         }
@@ -38,6 +43,15 @@ impl Patches {
 
     pub(super) fn answer(&self, name: &str) -> Option<bool> {
         self.answers.get(name).copied()
+    }
+
+    /// Returns two patches of one name that have chosen the old and the new code. The iterations of a loop may do that, so
+    /// their scopes must differ in depth.
+    pub(super) fn first_split(&self) -> Option<(&String, &String)> {
+        let depth = |name: &String| name.matches('/').count();
+        let mut pairs =
+            self.firsts.values().filter_map(|[old, new]| old.as_ref().zip(new.as_ref()));
+        pairs.find(|(old, new)| depth(old) != depth(new))
     }
 
     /// Returns a patch that has chosen the new code, and that the code has left out.

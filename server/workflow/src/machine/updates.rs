@@ -7,7 +7,8 @@ use callboard_types::{ErrorKind, limits};
 use prost::Message as _;
 
 use super::{
-    attempts::CANCEL_GRACE_MS, execution::Execution, foreign, history::History, lifecycle, reports,
+    attempts::CANCEL_GRACE_MS, execution::Execution, execution_number, foreign, history::History,
+    lifecycle, reports,
 };
 use crate::{
     context::Context,
@@ -108,6 +109,7 @@ pub(super) fn apply(
         && state.active
         && operation.is_none()
         && update.attempt == 1
+        && execution_number::is_of_this_cluster(cx, update.execution)
         && execution.as_ref().is_none_or(|it| it.history.get(&update.name).is_none())
     {
         execution.map_or(unclaimed, |it| &mut it.starter.unclaimed).add(update);

@@ -8,7 +8,7 @@ use callboard_proto::{
     types::v1::{CallError, Retry, RetryPolicy},
 };
 use callboard_types::limits;
-use callboard_workflow::{Message, Phase, Run, Status, Value};
+use callboard_workflow::{Context, Message, Phase, Run, Status, Value};
 
 use crate::fixture::{Fixture, Responses, context, report, value};
 
@@ -126,6 +126,32 @@ fn a_request_takes_over_the_attempt_whose_start_was_not_stored() {
     assert!(!update(&mut flow, None).0.stop);
     assert_eq!(flow.request("a", step(0, 0)), []);
     assert_eq!(update(&mut flow, Some("x")).1, [value("a", "x")]);
+}
+
+#[test]
+fn a_restored_run_refuses_an_attempt_that_its_backup_does_not_know() {
+    let number_in = |cluster_id| {
+        let mut run = Run::load(Fixture::start().run.state().clone());
+        let mut cx = Context { cluster_id, ..context(0) };
+        let journal = Fixture::start().journal.into_iter();
+        assert!(run.begin_read());
+        run.on_journal(
+            &mut cx,
+            Ok(journal.map(|it| serde_json::from_slice(&it).unwrap()).collect()),
+        );
+        run.on_dispatched(&cx, 1).unwrap().number
+    };
+    for (cluster_id, is_stopped) in [("original", false), ("restored", true)] {
+        let mut run = Run::load(Fixture::start().run.state().clone());
+        let token = run.state().token.clone();
+        let execution = number_in("original");
+        let update =
+            StepUpdate { token, execution, name: "a".into(), attempt: 1, ..Default::default() };
+        assert_eq!(
+            run.on_update(&mut Context { cluster_id, ..context(0) }, update).stop,
+            is_stopped
+        );
+    }
 }
 
 #[test]

@@ -66,6 +66,21 @@ fn a_patch_keeps_its_answer_when_it_is_requested_again() {
 }
 
 #[test]
+fn a_patch_with_two_answers_warns_unless_it_is_in_a_loop() {
+    for (first, warnings) in [("1/p", 0), ("p", 1)] {
+        let mut flow = after_steps(&["a"]);
+        flow.request(first, Request::Patch(Default::default()));
+        flow.request("a", step());
+        assert_eq!(
+            flow.request("2/p", Request::Patch(Default::default()))[0].1,
+            Some(Response::Patched(true))
+        );
+        flow.request("", Request::Finish(WorkflowFinish::default()));
+        assert_eq!(flow.run.state().warnings.len(), warnings);
+    }
+}
+
+#[test]
 fn a_slow_host_is_neither_blocked_nor_suspended() {
     let mut flow = after_steps(&["a"]);
     flow.request("wait", signal("go"));
@@ -151,7 +166,10 @@ fn a_bug_in_a_branch_neither_wins_a_race_nor_stops_other_operations() {
 fn a_restart_that_drops_a_field_warns_only_on_other_code() {
     for (build, credit, warnings) in [(7, 50, 0), (8, 0, 0), (8, 50, 1)] {
         let mut flow = Fixture::start();
-        let inputs = [(7, json!({"month": 1, "credit": credit})), (build, json!({"month": 2}))];
+        let inputs = [
+            (7, json!({"plans": [{"month": 1, "credit": credit}]})),
+            (build, json!({"plans": [{"month": 2}]})),
+        ];
         for (build, input) in inputs {
             flow = flow.deployed(build);
             flow.request("", Request::Restart(Value::json(&input).0));

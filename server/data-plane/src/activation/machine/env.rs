@@ -55,6 +55,8 @@ pub struct Env<'a> {
     pub before_version_14: bool,
     /// The same for command version 15.
     pub before_version_15: bool,
+    /// The cluster's id.
+    pub cluster_id: &'a str,
     /// When this node claimed the shard.
     pub claimed_at: Tick,
     /// True while calls to durable actors wait for the store.

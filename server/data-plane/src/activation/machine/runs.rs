@@ -55,6 +55,7 @@ pub(super) fn context<'a>(env: Env<'a>, actor: &WorkflowActor) -> Context<'a> {
             tick: env.now,
         },
         retention_ms: env.settings.retention_ms,
+        cluster_id: env.cluster_id,
         is_draining: env.quiet || host.is_some_and(|host| host.is_draining()),
         is_leaving: env.quiet,
         is_cut_off: env.store_is_unusable || env.quiet,

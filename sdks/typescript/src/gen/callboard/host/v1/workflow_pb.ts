@@ -25,7 +25,7 @@ export type WorkflowExecution = Message<"callboard.host.v1.WorkflowExecution"> &
   eager: boolean;
 
   /**
-   * The execution's number within the run, from 1. It is 0 if a node of the cluster lacks protocol version 1.5. The
+   * An opaque number for the run's execution. It is 0 if a node of the cluster lacks protocol version 1.5. The
    * host must then send no StepUpdate and no notice, and must abort the execution's attempts when the turn ends.
    */
   number: number;

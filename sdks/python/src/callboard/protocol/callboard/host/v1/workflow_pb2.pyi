@@ -31,7 +31,7 @@ class WorkflowExecution(_message.Message):
     eager: _builtins.bool
     """See WorkflowResponse.eager."""
     number: _builtins.int
-    """The execution's number within the run, from 1. It is 0 if a node of the cluster lacks protocol version 1.5. The
+    """An opaque number for the run's execution. It is 0 if a node of the cluster lacks protocol version 1.5. The
     host must then send no StepUpdate and no notice, and must abort the execution's attempts when the turn ends.
     """
     always_replays: _builtins.bool
