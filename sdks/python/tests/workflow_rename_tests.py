@@ -9,8 +9,9 @@ import subprocess
 import sys
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
+from enum import Enum
 from pathlib import Path
-from typing import Any, TypedDict
+from typing import Any, NamedTuple, TypedDict
 from uuid import uuid4
 
 import pytest
@@ -73,6 +74,40 @@ async def a_renamed_optional_key_is_reported(deployed: type) -> None:
         warnings = await _warnings(run)
     expected = "FIELD_NOT_RESTORED: a step's result has the field 'charge_id'"
     assert warnings.startswith(expected) if deployed is Draft else not warnings
+
+
+def _named(*names: str) -> Any:
+    return NamedTuple("Price", [(name, int) for name in names])
+
+
+@pytest.mark.parametrize(
+    ("result", "deployed", "warns"),
+    [
+        (Enum("Tier", "FREE PRO").PRO, Enum("Tier", "FREE PLUS PRO"), True),
+        (Enum("Tier", "FREE PRO").PRO, Enum("Tier", "FREE PRO MAX"), False),
+        (_named("net", "tax")(100, 19), _named("tax", "net"), True),
+        (_named("net", "tax")(100, 19), _named("net", "tax"), False),
+    ],
+)
+async def a_result_whose_names_have_moved_is_reported(
+    result: Any, deployed: type, warns: bool
+) -> None:
+    def typed(kind: type) -> Any:
+        async def flow(wf: Workflow, _: Any) -> None:
+            await wf.step("load", lambda: result, returns=kind)
+            await wf.signal("go")
+
+        return workflow(flow)
+
+    async with TestNode(typed(type(result))) as node:
+        run = WorkflowDef[Any, None]("flow").ref(node.client, "r")
+        await run.start(None)
+        await node.settle()
+        await node.deploy(typed(deployed))
+        await run.signal("go")
+        await run.result()
+        warnings = await _warnings(run)
+    assert warnings.startswith("VALUE_NOT_RESTORED") if warns else not warnings
 
 
 @dataclass

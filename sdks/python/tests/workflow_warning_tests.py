@@ -175,6 +175,29 @@ async def changed_variable(wf: Workflow) -> None:
     await wf.step("count", count)
 
 
+async def changed_through_a_helper(wf: Workflow) -> None:
+    sent = []
+
+    def note(item: int) -> None:
+        sent.append(item)
+
+    await wf.step("send", lambda: note(1))
+
+
+async def changed_private_field(wf: Workflow) -> None:
+    class Job:
+        def work(self) -> None:
+            self._is_done = True
+
+    job = Job()
+    await wf.step("work", job.work)
+
+
+async def advanced_iterator(wf: Workflow) -> None:
+    rows = iter([1, 2, 3])
+    await wf.step("read", lambda: next(rows))
+
+
 async def captured_random_value(wf: Workflow) -> None:
     order = uuid.uuid4()
     await wf.step("book", lambda: str(order))
@@ -304,6 +327,9 @@ WARNINGS = {
     changed_receiver: "ARGUMENTS_CHANGED: .*'pay' has changed its Cart.*",
     changed_through_closure: "ARGUMENTS_CHANGED: .*'pay' has changed a captured variable.*",
     changed_variable: "ARGUMENTS_CHANGED: .*'count' has changed a captured variable.*",
+    changed_through_a_helper: "ARGUMENTS_CHANGED: .*'send' has changed a captured variable.*",
+    changed_private_field: "ARGUMENTS_CHANGED: .*'work' has changed its Job.*",
+    advanced_iterator: "ARGUMENTS_CHANGED: .*'read' has changed a captured variable.*",
     captured_random_value: 'ARGUMENTS_CHANGED: .*"book" has captured other values.*',
     wrapped_random_value: 'ARGUMENTS_CHANGED: .*"book" has captured other values.*',
     partial_of_a_random_value: 'ARGUMENTS_CHANGED: .*"book" has captured other values.*',

@@ -6,15 +6,20 @@ The step cannot get a copy, because the object may be a client or a service.
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import dataclasses
 import functools
+import io
 import itertools
+import operator
+import queue
+import random
 import sys
 from collections import deque
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
-from types import CellType, FrameType
+from types import CellType, FrameType, GeneratorType
 from typing import Any
 
 from google.protobuf.message import Message
@@ -133,14 +138,38 @@ def _parts(value: Any) -> Iterable[object]:
         return itertools.chain([len(value)], value.values() if isinstance(value, dict) else value)
     if isinstance(value, CellType):
         return [value.cell_contents]
+    if is_own_function(value):
+        return cells_of(value).values()
     if isinstance(value, Message):
         return [value.SerializeToString(deterministic=True)]
     if type(value).__module__.partition(".")[0] in sys.stdlib_module_names:
-        return ()
+        return _state_of(value)
     is_record = dataclasses.is_dataclass(value)
     names = [field.name for field in dataclasses.fields(value)] if is_record else vars(value)
-    # Clients keep their connections and caches in private attributes.
-    return [getattr(value, name) for name in names if not name.startswith("_")]
+    # The clients of libraries keep their connections and caches in private attributes.
+    is_own = not _is_of_library(type(value))
+    return [getattr(value, name) for name in names if is_own or not name.startswith("_")]
+
+
+@functools.lru_cache(OBJECTS_MAX)
+def _is_of_library(kind: type) -> bool:
+    file = getattr(sys.modules.get(kind.__module__), "__file__", None) or ""
+    return "-packages" in file or kind.__module__.partition(".")[0] == __package__
+
+
+def _state_of(value: Any) -> list[object]:
+    """Returns what shows the progress of an object of the standard library."""
+    if isinstance(value, (io.StringIO, io.BytesIO)):
+        return [value.tell()]
+    if isinstance(value, (asyncio.Queue, queue.Queue)):
+        return [value.qsize()]
+    if isinstance(value, random.Random):
+        return [hash(value.getstate())]
+    if isinstance(value, itertools.count):
+        return [repr(value)]
+    if isinstance(value, GeneratorType) and (frame := value.gi_frame) is not None:
+        return [frame.f_lasti, *frame.f_locals.values()]
+    return [operator.length_hint(value)] if isinstance(value, Iterator) else []
 
 
 def _is_same(one: object, other: object) -> bool:

@@ -6,7 +6,8 @@ import contextlib
 from collections.abc import Callable
 from typing import Any, TypeVar
 
-from . import logs
+from . import logs, positionnames
+from .codec import JSON
 from .execution import Execution
 from .protocol.callboard.type.v1.type_pb2 import Payload
 from .stepvalues import StepCodec, describe_fields
@@ -53,6 +54,8 @@ class StepResult:
                 f"the result of step {self._name!r} has lost the value of {path}, which is "
                 "excluded, private or changed by a serializer; return it in an ordinary field",
             )
+        if payload.content_type not in ("", JSON) and self._kind is not None:
+            payload.content_type += positionnames.describe(value)
         self._is_new = True
         return payload
 
@@ -60,6 +63,12 @@ class StepResult:
         """Raises `PayloadError`."""
         detector = None if self._is_new else self.codec
         value = restore(self._execution, "step", self._name, payload, self.codec.decode, detector)
+        if detector and (name := positionnames.find_changed(payload.content_type, value)):
+            self._execution.warn(
+                "VALUE_NOT_RESTORED",
+                f"the stored result of step {self._name!r} now has {name!r} where it had another "
+                "name; do not renumber an enum or reorder a named tuple while runs are unfinished",
+            )
         # A step may return undeclared keys on purpose, so the node compares the executions.
         for message in describe_fields("a step's result", find_undeclared(self._kind, value)):
             self._execution.warn("FIELD_IGNORED", message, key=message)

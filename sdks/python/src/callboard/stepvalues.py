@@ -81,7 +81,7 @@ class StepCodec:
             return None
         stored: Any = jsontext.loads(payload.data) if _TYPES.encode() in payload.data else None
         has_details = _has_types(stored) and isinstance(stored[_TYPES], dict)
-        if not self._is_declared and (has_details or payload.content_type == _DECLARED_TYPE):
+        if not self._is_declared and (has_details or payload.content_type.startswith(_DECLARED_TYPE)):
             raise PayloadError(
                 "the result was stored for a declared type, which the step no longer has; give "
                 "its function a return annotation, or pass `returns=`"
@@ -102,7 +102,7 @@ class StepCodec:
 
     def renamed_fields(self, payload: Payload, decoded: object) -> list[str]:
         """Names the fields of a stored value that a deploy has probably renamed."""
-        has_types = self._is_declared or payload.content_type == _WRAPPER_TYPE
+        has_types = self._is_declared or media_type(payload.content_type) == _WRAPPER_TYPE
         if not has_types or b"{" not in payload.data:
             return []
         try:
@@ -155,7 +155,7 @@ def fingerprint(name: str, arguments: tuple[object, ...]) -> Payload:
     try:
         payload = _json(typedvalues.split(arguments, sort=True)[0])
     except TypeError as error:
-        advice = "to pass a value that is not data, use a lambda"
+        advice = "to pass a client or a service, use a lambda"
         raise TypeError(f"step {name!r} cannot take the argument {error}; {advice}") from error
     if len(payload.data) > ARGUMENT_BYTES_MAX:
         return _json(hashlib.sha256(payload.data).hexdigest())
