@@ -53,6 +53,18 @@ internal static class WorkflowValueTests
         Contains("the step \"other\" has captured other values", await WarningsAsync(node));
     }
 
+    public static async Task AStepThatChangesAVariableWarns()
+    {
+        await using var node = await StartAsync(async (wf, _) =>
+        {
+            List<string> files = [];
+            await wf.StepAsync("download", _ => Task.Run(() => files.Add("f1")));
+            return "";
+        });
+        await Run(node).ResultAsync();
+        Contains("The variable files has changed during the step download", await WarningsAsync(node));
+    }
+
     public static async Task ARenamedFieldOfAChildsResultWarns()
     {
         var child = new WorkflowRef<string, Renamed>(nameof(Quoter));

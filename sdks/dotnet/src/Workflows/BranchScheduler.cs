@@ -11,6 +11,7 @@ internal sealed class BranchScheduler(ReplayGuard guard, BranchMonitor monitor, 
     private readonly Queue<Task> _runnable = new();
     private readonly Dictionary<long, Func<Task>> _outcomes = [];
     private long _nextSequence;
+    private long _tasksTaken;
     private bool _isPumping;
     private volatile RunningTask? _active;
 
@@ -20,6 +21,18 @@ internal sealed class BranchScheduler(ReplayGuard guard, BranchMonitor monitor, 
     public bool IsCurrent => _running == this;
 
     public override int MaximumConcurrencyLevel => 1;
+
+    /// <summary>A number that stays the same while no branch runs. It is null while one does.</summary>
+    public long? QuietPeriod
+    {
+        get
+        {
+            lock (_runnable)
+            {
+                return _active is null && _runnable.Count == 0 ? _tasksTaken : null;
+            }
+        }
+    }
 
     private ReplayGuard Guard => guard;
 
@@ -81,7 +94,7 @@ internal sealed class BranchScheduler(ReplayGuard guard, BranchMonitor monitor, 
                 await outcome!().ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
                 continue;
             }
-            (_running, _active) = (this, new(task, Thread.CurrentThread));
+            _running = this;
             monitor.Execute(task, TryExecuteTask);
             (_running, _active) = (null, null);
         }
@@ -94,6 +107,8 @@ internal sealed class BranchScheduler(ReplayGuard guard, BranchMonitor monitor, 
             outcome = null;
             _isPumping = _runnable.TryDequeue(out task) || _outcomes.Remove(_nextSequence, out outcome);
             _nextSequence += outcome is null ? 0 : 1;
+            _tasksTaken += task is null ? 0 : 1;
+            _active = task is null ? null : new(task, Thread.CurrentThread);
             return _isPumping;
         }
     }

@@ -1,3 +1,4 @@
+using System.Collections;
 using System.Collections.Concurrent;
 using System.Globalization;
 using System.Reflection;
@@ -20,6 +21,19 @@ internal static class CapturedValues
         var values = body.Target is { } target && IsClosure(target.GetType()) && !IsOwn(target.GetType()) ? TextOf(target, DepthMax) : "";
         return values is "" ? null : $"{Digest(ShapeOf(body.Target!.GetType(), DepthMax))}:{Digest(values)}";
     }
+
+    /// <summary>Describes the variables of a lambda's own scope and the sizes of their collections, by name.</summary>
+    public static Dictionary<string, string> Snapshot(Delegate body) =>
+        body.Target is { } target && IsClosure(target.GetType()) && !IsOwn(target.GetType())
+            ? Fields.GetOrAdd(target.GetType(), FieldsOf).Where(it => !IsClosure(it.FieldType)).ToDictionary(it => it.Name, it => StateOf(it.GetValue(target)))
+            : [];
+
+    private static string StateOf(object? value) => value switch
+    {
+        ICollection items => $"{items.Count} {TextOf(value, DepthMax)}",
+        StringBuilder text => $"{text.Length}",
+        _ => $"{value is null} {TextOf(value, DepthMax)}",
+    };
 
     private static string Digest(string text) => Convert.ToHexString(SHA256.HashData(Encoding.UTF8.GetBytes(text)));
 

@@ -64,5 +64,6 @@ internal static class RenamedFields
         return found;
     }
 
-    private static bool IsEmpty(JsonElement value) => value.GetRawText() is "null" or "false" or "0" or "\"\"" or "[]" or "{}";
+    /// <summary>False and 0 count as values, because the new field may have another default.</summary>
+    private static bool IsEmpty(JsonElement value) => value.GetRawText() is "null" or "\"\"" or "[]" or "{}";
 }

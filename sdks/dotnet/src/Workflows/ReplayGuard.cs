@@ -82,6 +82,9 @@ internal sealed class ReplayGuard(RequestChannel requests, Action<string, Except
     public void OnChangedArgument(string step) => Warn(ArgumentsChanged, () =>
         $"The argument of the step {step} cannot be copied, and has changed while the step ran. A replay skips the step, so return the new value instead.");
 
+    public void OnChangedVariable(string step, string variable) => Warn(ArgumentsChanged, () =>
+        $"The variable {variable} has changed during the step {step}. A replay skips the step, so return the new value instead.");
+
     public void OnLostFields(string operation, string fields) => Warn(ErrorNotRestored, () =>
         $"The error of the operation {operation} has lost data in {fields}. The journal omits credentials, large values, and values that JSON "
         + "cannot restore exactly. Inspect the exception inside the step, or give such fields plain data types.");

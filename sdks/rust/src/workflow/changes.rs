@@ -38,7 +38,9 @@ pub(super) fn find_ignored<'a>(
     let in_fields = stored.fields().flat_map(|(name, value)| match current.field(name) {
         Some(other) => find_ignored(value, other, needs_new_field),
         // An alias puts the value into a new field.
-        None if is_empty(value) || added.contains(&value) => BTreeSet::new(),
+        None if added.contains(&value) => BTreeSet::new(),
+        // A new field may have another default.
+        None if is_empty(value) && added.iter().copied().all(is_empty) => BTreeSet::new(),
         None if needs_new_field && added.is_empty() => BTreeSet::new(),
         None => BTreeSet::from([name.as_str()]),
     });

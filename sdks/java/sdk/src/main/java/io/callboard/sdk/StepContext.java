@@ -13,7 +13,7 @@ public final class StepContext {
   private final StepAttempt attempt;
   private final CancellationToken cancellation;
   private final StreamWriters writers;
-  private final Consumer<Payload> heartbeats;
+  private final Consumer<Object> heartbeats;
   /** Receives a field of the checkpoint that a deploy may have renamed. */
   private final Consumer<String> onRenamed;
   private String stepKey = "";
@@ -25,11 +25,12 @@ public final class StepContext {
 
   /** Creates a context without checkpoints. Only the SDK calls this constructor. */
   public StepContext(int attempt, String idempotencyKey, CancellationToken cancellation, StreamWriters writers) {
-    this(StepAttempt.newBuilder().setNumber(attempt).setIdempotencyKey(idempotencyKey).build(), cancellation, writers, checkpoint -> {}, field -> {});
+    this(StepAttempt.newBuilder().setNumber(attempt).setIdempotencyKey(idempotencyKey).build(), cancellation, writers,
+        checkpoint -> StepValues.small("checkpoint", checkpoint), field -> {});
   }
 
   /** Creates the context of an attempt that a host runs. Only the SDK calls this constructor. */
-  public StepContext(StepAttempt attempt, CancellationToken cancellation, StreamWriters writers, Consumer<Payload> heartbeats, Consumer<String> onRenamed) {
+  public StepContext(StepAttempt attempt, CancellationToken cancellation, StreamWriters writers, Consumer<Object> heartbeats, Consumer<String> onRenamed) {
     this.onRenamed = onRenamed;
     this.attempt = attempt;
     this.heartbeats = heartbeats;
@@ -59,7 +60,7 @@ public final class StepContext {
 
   /** Records the step's progress, as JSON or a protobuf message of at most 16 KiB, for the next attempt. */
   public void heartbeat(Object checkpoint) {
-    heartbeats.accept(StepValues.small("checkpoint", checkpoint));
+    heartbeats.accept(checkpoint);
   }
 
   /** Returns the last heartbeat of the earlier attempts. */

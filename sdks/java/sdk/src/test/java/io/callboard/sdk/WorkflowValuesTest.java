@@ -11,6 +11,7 @@ import io.callboard.sdk.support.RealNode;
 import io.callboard.sdk.testkit.TestNode;
 import java.time.Duration;
 import java.time.Month;
+import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.HashSet;
 import java.util.LinkedHashSet;
@@ -125,6 +126,57 @@ class WorkflowValuesTest {
     run.result();
     String warnings = run.status().warnings().toString();
     assertTrue(warnings.contains("the step \"random\" has captured other values"), warnings);
+  }
+
+  @Test
+  void aStepThatChangesAListOfTheFunctionWarns() {
+    List<String> effects = new ArrayList<>();
+    var run = start((wf, input) -> {
+      List<String> files = new ArrayList<>();
+      wf.step("outside", step -> effects.add("sent"));
+      wf.step("download", step -> files.add("f1"));
+      return "";
+    });
+    run.result();
+    String warnings = run.status().warnings().toString();
+    assertTrue(warnings.contains("an object that the step \"download\" captures has changed"), warnings);
+  }
+
+  static final class Cursor {
+    private int seen;
+    public int page;
+  }
+
+  @Test
+  void aCheckpointThatLosesAFieldWarns() {
+    var run = start((wf, input) -> {
+      for (int seen : List.of(0, 5)) {
+        wf.step("seen " + seen, step -> {
+          Cursor cursor = new Cursor();
+          cursor.seen = seen;
+          step.heartbeat(cursor);
+          step.heartbeat(List.of(new Quote(cursor.seen, "tea")));
+        });
+      }
+      return "";
+    });
+    run.result();
+    String warnings = run.status().warnings().toString();
+    assertTrue(warnings.contains("the checkpoint of the step \"seen 5\" cannot be read back"), warnings);
+  }
+
+  record Flag(boolean notifies) {}
+
+  record RenamedFlag(Boolean sendsMail) {}
+
+  @Test
+  void aRenamedFieldThatWasFalseWarns() {
+    var run = start((wf, input) -> wf.step("copy", String.class, step -> {
+      step.heartbeat(new Flag(false));
+      return step.checkpoint(RenamedFlag.class).orElseThrow().toString();
+    }));
+    run.result();
+    assertTrue(run.status().warnings().toString().contains("has the field \"notifies\""));
   }
 
   record Omitting(String note, @JsonInclude(JsonInclude.Include.NON_NULL) Integer cents) {}

@@ -6,6 +6,7 @@ import java.math.BigDecimal;
 import java.math.BigInteger;
 import java.nio.charset.StandardCharsets;
 import java.time.temporal.Temporal;
+import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.Comparator;
 import java.util.List;
@@ -17,7 +18,7 @@ import java.util.stream.Stream;
 
 /** Describes the immutable values that the lambda of a step captures, which a replay compares. */
 public final class CapturedValues {
-  private static final int DEPTH_MAX = 3;
+  private static final int DEPTH_MAX = 4;
   private static final int ITEMS_MAX = 32;
   private static final List<Class<?>> IMMUTABLE_LISTS = List.of(List.of().getClass(), List.of(1).getClass(), List.of(1).subList(0, 1).getClass());
   private static final Set<Class<?>> SCALARS = Set.of(String.class, Boolean.class, Character.class, Byte.class, Short.class, Integer.class,
@@ -49,15 +50,19 @@ public final class CapturedValues {
   }
 
   private static String fieldsOf(Object owner, int depth) {
-    StringBuilder text = new StringBuilder();
+    return partsOf(owner).stream().map(part -> textOf(part, depth - 1)).collect(Collectors.joining());
+  }
+
+  static List<Object> partsOf(Object owner) {
+    List<Object> parts = new ArrayList<>();
     for (Field field : FIELDS.get(owner.getClass())) {
       try {
-        text.append(textOf(field.get(owner), depth - 1));
+        parts.add(field.get(owner));
       } catch (IllegalAccessException e) {
         throw new IllegalStateException(e);
       }
     }
-    return text.toString();
+    return parts;
   }
 
   /** Returns an empty text for a mutable value. */

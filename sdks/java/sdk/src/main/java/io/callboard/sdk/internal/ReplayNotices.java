@@ -48,6 +48,16 @@ final class ReplayNotices {
     send("ARGUMENTS_CHANGED", finding + ", which a replay does not run; return the new value from the step", false);
   }
 
+  void capturedChanged(String step) {
+    String finding = "an object that the step \"" + step + "\" captures has changed during the step, which a replay does not run";
+    send("ARGUMENTS_CHANGED", finding + "; return what the step changes, and pass what the function changes as an argument", false);
+  }
+
+  void checkpointNotStored(String step) {
+    String finding = "the checkpoint of the step \"" + step + "\" cannot be read back unchanged, so the next attempt would get another value";
+    send("FIELD_NOT_STORED", finding + "; use a record with plain collections", false);
+  }
+
   void errorNotRestored(String parts) {
     String finding = "a stored exception differs from the original in " + parts + ", because the journal holds only small JSON values and no credentials";
     send("ERROR_NOT_RESTORED", finding + "; inspect the exception inside the step, give such fields concrete types, or make them transient", false);

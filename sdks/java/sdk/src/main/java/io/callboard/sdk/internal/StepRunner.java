@@ -13,6 +13,7 @@ import java.util.Collections;
 import java.util.List;
 import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Consumer;
 
 /** Runs an attempt of a step. The body has its own thread, so that the function can continue if the body hangs. */
@@ -29,7 +30,7 @@ record StepRunner<T>(WorkflowExecution execution, String name, Codec<T> codec, W
     attempt.token.onCancel(writers::abandon);
     try {
       Consumer<String> onRenamed = execution.onRenamed("the checkpoint of the step \"" + name + "\"");
-      return traced(new StepContext(attempt.frame, attempt.token, writers, attempt::heartbeat, onRenamed), writers);
+      return traced(new StepContext(attempt.frame, attempt.token, writers, heartbeats(attempt), onRenamed), writers);
     } catch (RuntimeException | Error e) {
       return StepReport.newBuilder().setInvalidResult(e.toString()).build();
     } finally {
@@ -37,12 +38,28 @@ record StepRunner<T>(WorkflowExecution execution, String name, Codec<T> codec, W
     }
   }
 
+  private Consumer<Object> heartbeats(RunningAttempt attempt) {
+    AtomicInteger count = new AtomicInteger();
+    return checkpoint -> {
+      Payload payload = StepValues.small("checkpoint", checkpoint);
+      attempt.heartbeat(payload);
+      // A body may send a heartbeat for each row, so the checks become rarer.
+      if (Integer.bitCount(count.incrementAndGet()) == 1 && !StepValues.isKept(checkpoint, payload)) {
+        execution.requests.scheduler.locked(() -> execution.requests.notices.checkpointNotStored(name));
+      }
+    };
+  }
+
   private StepReport traced(StepContext context, StreamWriters writers) {
     Telemetry.TurnSpan span = Telemetry.begin(execution.self(), execution.turn().toBuilder().setAction(name).setAttempt(context.attempt()).build());
     CompletableFuture<T> result = new CompletableFuture<>();
     Runnable run = () -> WorkflowExecution.complete(result, () -> {
       try {
+        CapturedObjects captured = new CapturedObjects(body);
         T value = body.run(context);
+        if (captured.hasChanged(execution.function)) {
+          execution.requests.scheduler.locked(() -> execution.requests.notices.capturedChanged(name));
+        }
         writers.close();
         return value;
       } finally {

@@ -2,9 +2,12 @@ package io.callboard.sdk.internal;
 
 import com.google.protobuf.Message;
 import io.callboard.sdk.Codec;
+import io.callboard.sdk.internal.json.ContainerProperties;
 import io.callboard.sdk.internal.json.ExactJson;
 import io.callboard.sdk.internal.json.JsonCodec;
 import io.callboard.type.v1.Payload;
+import java.util.ArrayList;
+import java.util.List;
 
 /** Encodes the results and checkpoints of steps, and custom statuses. Unlike an action's reply, a message may be null. */
 public final class StepValues {
@@ -47,6 +50,23 @@ public final class StepValues {
   /** Returns a codec that also accepts null in place of a protobuf message. */
   public static <T> Codec<T> nullable(Codec<T> codec) {
     return codec instanceof ProtobufCodec<?> messages ? new Nullable<>(messages, codec) : codec;
+  }
+
+  /** Returns false if the next attempt would read another value than this checkpoint. */
+  static boolean isKept(Object checkpoint, Payload payload) {
+    if (checkpoint == null || checkpoint instanceof Message) {
+      return true;
+    }
+    // The reader's type arguments are unknown, so only the container itself can be compared.
+    boolean isGeneric = checkpoint.getClass().getTypeParameters().length > 0 || checkpoint.getClass().getClassLoader() == null;
+    JsonCodec<Object> codec = isGeneric ? ANY : new JsonCodec<>(ExactJson.MAPPER, ExactJson.MAPPER.constructType(checkpoint.getClass()));
+    List<String> lost = new ArrayList<>();
+    try {
+      ContainerProperties.report(checkpoint, isGeneric ? codec.decode(payload) : codec.readBack(checkpoint, payload), lost::add);
+    } catch (RuntimeException differs) {
+      return false;
+    }
+    return lost.isEmpty();
   }
 
   /** Encodes a checkpoint or a custom status, and checks its size. */

@@ -60,6 +60,8 @@ public final class WorkflowExecution {
   final ErrorOrigin errorOrigin;
   /** Confined to the event loop. */
   final Set<RunningAttempt> attempts = new HashSet<>();
+  /** The lambda that calls the workflow's function. What it captures is shared by all runs. */
+  Object function;
   private final SessionWorkflows owner;
   private final ActorId self;
   private final Turn turn;
@@ -101,6 +103,7 @@ public final class WorkflowExecution {
 
   /** Starts the function, which {@code bind} returns for the decoded input. */
   public <I, O> void run(WorkflowType<I, O> type, Function<I, Callable<O>> bind) {
+    function = bind;
     CompletableFuture<TurnResult.Builder> outcome = new CompletableFuture<>();
     outcome.thenAccept(this::end).whenComplete((none, error) -> cancel());
     branches.startRoot(() -> complete(outcome, () -> {

@@ -34,12 +34,18 @@ final class RenamedFields {
       String name = field.getKey();
       if (current.has(name)) {
         collect(field.getValue(), current.get(name), unknown, found);
-      } else if (unknown.containsKey(name) && !isEmpty(field.getValue()) && found.size() < FIELDS_MAX) {
+      } else if (unknown.containsKey(name) && isLost(field.getValue(), stored, current) && found.size() < FIELDS_MAX) {
         if (lacksField || unknown.get(name).stream().anyMatch(property -> !stored.has(property.toString()))) {
           found.merge(name, lacksField, Boolean::logicalOr);
         }
       }
     }
+  }
+
+  /** An empty value, such as false, is lost only if a new field has another default. */
+  private static boolean isLost(JsonNode value, JsonNode stored, JsonNode current) {
+    var defaults = current.properties().stream().filter(field -> !stored.has(field.getKey())).map(Map.Entry::getValue);
+    return !isEmpty(value) || !value.isNull() && defaults.anyMatch(it -> it.isNull() || !isEmpty(it));
   }
 
   private static boolean isEmpty(JsonNode value) {
