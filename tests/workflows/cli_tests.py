@@ -12,7 +12,20 @@ import pytest
 import processes
 from language_hosts import build, host_command
 from processes import CALLBOARD, ROOT, TIMEOUT, Node, eventually, kill_tree
-from programs import DAY, THROW, call, child, fail, limit, parallel, signal, sleep, step, version
+from programs import (
+    DAY,
+    THROW,
+    call,
+    child,
+    fail,
+    limit,
+    op,
+    parallel,
+    signal,
+    sleep,
+    step,
+    version,
+)
 from script_app import App, EphemeralNode
 
 PROTOBUF_HOST = """
@@ -212,7 +225,7 @@ def test_a_run_with_large_entries_is_exported_purged_and_imported(app, tmp_path,
     assert "exceeds the limit" in command(app, "import", tmp_path / "actors", code=2).stderr
 
 
-@pytest.mark.parametrize("host", os.environ.get("LANGUAGES", "python,http").split(","))
+@pytest.mark.parametrize("host", os.environ.get("LANGUAGES", "python,http,go").split(","))
 def test_check_names_the_runs_that_would_block_and_runs_nothing(host, tmp_path):
     build([host])
     with App(tmp_path, host) as app:
@@ -226,8 +239,10 @@ def test_check_names_the_runs_that_would_block_and_runs_nothing(host, tmp_path):
         timed = parallel([signal("go")], [sleep("due", DAY)])
         added = app.start(version(v1=[signal("go")], v2=[timed])).suspends("go")
         slot = limit("slot", "k", concurrency=99)
+        status = {"op": "status", "value": "paid"}
         for _ in range(20):
-            app.start(slot, call("c", "Ledger/k/add"), signal("go"), change).waits("go")
+            work = [slot, call("c", "Ledger/k/add"), op("release", "slot"), status]
+            app.start(*work, signal("go"), change).waits("go")
         app.deploy()
         app.start(step("first"))
         events = (tmp_path / "events").read_text()

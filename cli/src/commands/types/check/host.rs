@@ -228,8 +228,8 @@ fn welcome(address: SocketAddr) -> Welcome {
         session_id: 1,
         node_id: 1,
         protocol_major: 1,
-        // A host refuses a version that lacks a feature of any of its types. Streams and call history need 4.
-        protocol_minor: 4,
+        // A host refuses a version that lacks a feature of any of its types. A workflow's custom status needs 5.
+        protocol_minor: 5,
         strict_limit: false,
         server_version: env!("CARGO_PKG_VERSION").to_owned(),
         nodes: vec![NodeAddress { node_id: 1, address: address.to_string() }],
