@@ -23,6 +23,12 @@ defmodule Callboard.StoredValueTest do
 
     def run(_wf, "fare"), do: struct(Fare)
 
+    def run(wf, "compare") do
+      stored = step!(wf, :quote, fn -> struct(Fare) end, as: Fare)
+      signal!(wf, :deployed)
+      stored == struct(Fare)
+    end
+
     def run(wf, input) do
       try do
         operation(wf, input)
@@ -161,6 +167,16 @@ defmodule Callboard.StoredValueTest do
     for {input, module} <- [{"result", @fare}, {"step", @refused}],
         {old, new} <- [{[a: 1], [a: 1, b: 2]}, {[a: 1, b: 2], [a: 1]}, {[a: nil], [b: 2]}],
         do: assert(deploy(kit, input, module, old, new) == [])
+  end
+
+  test "a result whose struct has lost a field equals a new one", %{kit: kit} do
+    run = {Flow, "compared"}
+    define(@fare, off: 1, note: "old")
+    {:ok, _started} = Run.start(run, "compare")
+    Test.advance(kit, 0)
+    define(@fare, off: 1)
+    :ok = Run.signal(run, :deployed)
+    assert Run.result(run) == {:ok, true}
   end
 
   test "a missing exception causes a warning, unless its child may be foreign", %{kit: kit} do

@@ -20,7 +20,12 @@ defmodule Callboard.Workflow.StepResult do
   @doc "Decodes the value of an operation, and reports a type that no longer fits it."
   @spec restore!(Workflow.t(), atom(), String.t(), term(), Struct.type() | nil) :: term()
   def restore!(wf, kind, name, json, type) do
-    JSON.load!(json, if(kind == :signal, do: "signal.#{name}", else: "result"), type || :any)
+    case kind do
+      # A field that a deploy has removed would make the struct unequal to a new one.
+      :step -> JSON.load!(json, "result", type || :any, :drop)
+      :signal -> JSON.load!(json, "signal.#{name}", type || :any)
+      _reply -> JSON.load!(json, "result", type || :any)
+    end
   rescue
     error ->
       # Callers can read notices, so they omit the exception, which may quote the value.
