@@ -25,8 +25,11 @@ internal static class CapturedValues
     /// <summary>Describes the variables of a lambda's own scope and the sizes of their collections, by name.</summary>
     public static Dictionary<string, string> Snapshot(Delegate body) =>
         body.Target is { } target && IsClosure(target.GetType()) && !IsOwn(target.GetType())
-            ? Fields.GetOrAdd(target.GetType(), FieldsOf).Where(it => !IsClosure(it.FieldType)).ToDictionary(it => it.Name, it => StateOf(it.GetValue(target)))
+            ? Fields.GetOrAdd(target.GetType(), FieldsOf).Where(IsVariable).ToDictionary(it => it.Name, it => StateOf(it.GetValue(target)))
             : [];
+
+    /// <summary>The compiler adds fields for the outer scopes and for cached delegates.</summary>
+    private static bool IsVariable(FieldInfo field) => !field.Name.Contains('<');
 
     private static string StateOf(object? value) => value switch
     {
