@@ -21,19 +21,20 @@ pub(super) fn check(
     let Some((old, new)) = parse(old).zip(parse(new)) else { return };
     if let Some(name) = find_dropped(&old, &new) {
         let text = format!(
-            "after a deploy, a restart has dropped the field {name:?} of the input. Unless the function has cleared it, the \
-             code lacks that field, and its value is lost"
+            "after a deploy, a restart has dropped the field {name:?} of the input, or one inside it. Unless the function has \
+             cleared it, the code lacks that field, and its value is lost"
         );
         warn(cx, state, "FIELD_NOT_RESTORED", text);
     }
 }
 
-/// The parser limits the depth of this recursion.
+/// Returns the outermost name, because callers can read warnings, and the keys of a nested map are data. The parser limits
+/// the depth of this recursion.
 fn find_dropped<'a>(old: &'a Json, new: &Json) -> Option<&'a String> {
     match (old, new) {
         (Json::Object(old), Json::Object(new)) => {
             old.iter().find_map(|(name, value)| match new.get(name) {
-                Some(kept) => find_dropped(value, kept),
+                Some(kept) => find_dropped(value, kept).and(Some(name)),
                 None => (!is_zero(value)).then_some(name),
             })
         }

@@ -176,6 +176,7 @@ fn a_restart_that_drops_a_field_warns_only_on_other_code() {
         }
         assert_eq!(flow.run.state().restarts, 2);
         assert_eq!(flow.run.state().warnings.len(), warnings);
+        assert!(flow.run.state().warnings.iter().all(|it| it.message.contains("\"plans\"")));
     }
 }
 
