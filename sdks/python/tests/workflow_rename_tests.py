@@ -76,6 +76,10 @@ async def a_renamed_optional_key_is_reported(deployed: type) -> None:
     assert warnings.startswith(expected) if deployed is Draft else not warnings
 
 
+def _tiers(names: str) -> Any:
+    return Enum("Tier", names)
+
+
 def _named(*names: str) -> Any:
     return NamedTuple("Price", [(name, int) for name in names])
 
@@ -83,8 +87,8 @@ def _named(*names: str) -> Any:
 @pytest.mark.parametrize(
     ("result", "deployed", "warns"),
     [
-        (Enum("Tier", "FREE PRO").PRO, Enum("Tier", "FREE PLUS PRO"), True),
-        (Enum("Tier", "FREE PRO").PRO, Enum("Tier", "FREE PRO MAX"), False),
+        (_tiers("FREE PRO").PRO, _tiers("FREE PLUS PRO"), True),
+        (_tiers("FREE PRO").PRO, _tiers("FREE PRO MAX"), False),
         (_named("net", "tax")(100, 19), _named("tax", "net"), True),
         (_named("net", "tax")(100, 19), _named("net", "tax"), False),
     ],

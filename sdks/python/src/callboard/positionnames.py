@@ -58,7 +58,8 @@ def _parts(value: Any) -> Iterable[tuple[object, object]]:
     if isinstance(value, dict):
         return value.items()
     is_record = dataclasses.is_dataclass(type(value))
-    fields = getattr(type(value), "__dataclass_fields__" if is_record else "__pydantic_fields__", ())
+    holder = "__dataclass_fields__" if is_record else "__pydantic_fields__"
+    fields = getattr(type(value), holder, ())
     return ((field, getattr(value, field, None)) for field in fields)
 
 

@@ -147,14 +147,14 @@ def _parts(value: Any) -> Iterable[object]:
     is_record = dataclasses.is_dataclass(value)
     names = [field.name for field in dataclasses.fields(value)] if is_record else vars(value)
     # The clients of libraries keep their connections and caches in private attributes.
-    is_own = not _is_of_library(type(value))
+    is_own = not _is_of_library(type(value).__module__)
     return [getattr(value, name) for name in names if is_own or not name.startswith("_")]
 
 
 @functools.lru_cache(OBJECTS_MAX)
-def _is_of_library(kind: type) -> bool:
-    file = getattr(sys.modules.get(kind.__module__), "__file__", None) or ""
-    return "-packages" in file or kind.__module__.partition(".")[0] == __package__
+def _is_of_library(module: str) -> bool:
+    file = getattr(sys.modules.get(module), "__file__", None) or ""
+    return "-packages" in file or module.partition(".")[0] == __package__
 
 
 def _state_of(value: Any) -> list[object]:

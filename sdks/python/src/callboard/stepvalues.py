@@ -81,7 +81,8 @@ class StepCodec:
             return None
         stored: Any = jsontext.loads(payload.data) if _TYPES.encode() in payload.data else None
         has_details = _has_types(stored) and isinstance(stored[_TYPES], dict)
-        if not self._is_declared and (has_details or payload.content_type.startswith(_DECLARED_TYPE)):
+        needs_type = has_details or payload.content_type.startswith(_DECLARED_TYPE)
+        if needs_type and not self._is_declared:
             raise PayloadError(
                 "the result was stored for a declared type, which the step no longer has; give "
                 "its function a return annotation, or pass `returns=`"
