@@ -67,7 +67,7 @@ pub(super) struct Origin {
     /// The entry of the latest error that the function had received.
     after_error: u64,
     /// True if an earlier execution has got further.
-    precedes_idle_point: bool,
+    pub(super) precedes_idle_point: bool,
 }
 
 impl Origin {

@@ -54,6 +54,11 @@ impl Deferred {
         Some(asked)
     }
 
+    /// An operation that was abandoned before it began has no entry. A replay requests it again, and then abandons it again.
+    pub(super) fn may_have_been_abandoned(&self) -> bool {
+        self.queue.front().is_some_and(|it| it.origin.precedes_idle_point)
+    }
+
     /// Takes the oldest request that can begin after the replay.
     pub(super) fn take_next(&mut self, state: &RunState, tentative: &Tentative) -> Option<Asked> {
         let has_room = !self.queue.is_empty() && permits::has_room(state);

@@ -486,6 +486,8 @@ impl Execution {
                 state.waiting.0.get(at).is_none_or(|it| it.state != Phase::Queued);
         } else if !has_capacity(state) {
             return waits::stop_paused(cx, &mut state.waiting);
+        } else if self.deferred.may_have_been_abandoned() && self.host.may_react(cx) {
+            return false;
         } else if let Some(asked) = self.deferred.take_next(state, &self.tentative) {
             self.on_operation(cx, state, asked);
         } else {

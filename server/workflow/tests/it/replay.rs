@@ -81,6 +81,26 @@ fn a_patch_with_two_answers_warns_unless_it_is_in_a_loop() {
 }
 
 #[test]
+fn a_replay_does_not_begin_a_step_that_was_abandoned_before_it_began() {
+    let mut flow = after_steps(&["winner"]).after_crash();
+    flow.request("loser", step());
+    flow.request("loser", Request::Abandon(Default::default()));
+    flow.request("winner", step());
+    flow.request("wait", signal("go"));
+    flow.wait(10);
+    flow.answer_idle_check();
+
+    let mut flow = flow.after_crash();
+    flow.is_prompt = false;
+    flow.request("loser", step());
+    assert_eq!(flow.request("winner", step()), [value("winner", "winner")]);
+    assert_eq!(flow.request("wait", signal("go")), []);
+    flow.request("loser", Request::Abandon(Default::default()));
+    assert_eq!(flow.answer_idle_check(), []);
+    assert_eq!(flow.run.state().warnings, []);
+}
+
+#[test]
 fn a_slow_host_is_neither_blocked_nor_suspended() {
     let mut flow = after_steps(&["a"]);
     flow.request("wait", signal("go"));

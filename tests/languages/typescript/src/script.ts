@@ -51,7 +51,8 @@ type Instruction = { name: string } & (
 /** The prefix of names, and the state that all branches of one execution share. */
 interface Scope {
   readonly prefix: string;
-  readonly execution: string;
+  /** It is a function, because a step that captured the id itself would get a warning. */
+  readonly execution: () => string;
   readonly notes: unknown[];
 }
 
@@ -69,7 +70,10 @@ const directory = process.env["SCRIPT_DIRECTORY"] ?? "";
 export const script: HostedWorkflow = defineWorkflow({
   name: "Script",
   tool: { description: "Runs a program." },
-  run: (wf, program: Program) => runProgram(wf, { prefix: "", execution: randomUUID(), notes: [] }, program),
+  run: (wf, program: Program) => {
+    const id = randomUUID();
+    return runProgram(wf, { prefix: "", execution: () => id, notes: [] }, program);
+  },
 });
 
 async function runProgram(wf: Workflow, scope: Scope, program: Program): Promise<unknown[]> {
@@ -175,7 +179,7 @@ function limitOf({ period_ms: period = 0, ...limit }: ScriptLimit): Limit {
 }
 
 function append(line: object): void {
-  appendFileSync(join(directory, "events"), `${JSON.stringify(line)}\n`);
+  appendFileSync(join(directory, "events"), `${JSON.stringify(line, (_, value: unknown) => (typeof value === "function" ? value() : value))}\n`);
 }
 
 async function runBody(wf: Workflow, body: Body, step: StepContext, line: { event: string } & Record<string, unknown>): Promise<unknown> {
