@@ -54,9 +54,8 @@ impl Deferred {
         Some(asked)
     }
 
-    /// An operation that was abandoned before it began has no entry. A replay requests it again, and then abandons it again.
     pub(super) fn may_have_been_abandoned(&self) -> bool {
-        self.queue.front().is_some_and(|it| it.origin.precedes_idle_point)
+        self.queue.front().is_some_and(Asked::may_have_been_abandoned)
     }
 
     /// Takes the oldest request that can begin after the replay.

@@ -242,7 +242,11 @@ impl Execution {
             self.confirm(cx, state);
         }
         let known = (&self.history, &self.starter.unclaimed);
-        let is_held = self.delivery.catch_up.holds(cx, &self.history, request);
+        let is_held = self.delivery.catch_up.holds(cx, &self.history, request)
+            || asked.may_have_been_abandoned()
+                && self.history.get(&request.name).is_none()
+                && self.may_start(cx, state)
+                && self.host.may_react(cx);
         match route(state, known, request, kind, self.may_start(cx, state) && !is_held) {
             Route::Replay { was_refused } => {
                 if was_refused {
@@ -467,6 +471,8 @@ impl Execution {
             self.tentative.add_winner(request.name, winner, self.history.position(), cx.now.tick);
         } else if has_continued && self.confirm(cx, state) {
             self.has_progressed = true;
+        } else if self.deferred.may_have_been_abandoned() && self.host.may_react(cx) {
+            return false;
         } else if self.delivery.catch_up.is_active() {
             return self.catch_up(cx, state);
         } else if let Some(last) = &self.last_request
@@ -486,8 +492,6 @@ impl Execution {
                 state.waiting.0.get(at).is_none_or(|it| it.state != Phase::Queued);
         } else if !has_capacity(state) {
             return waits::stop_paused(cx, &mut state.waiting);
-        } else if self.deferred.may_have_been_abandoned() && self.host.may_react(cx) {
-            return false;
         } else if let Some(asked) = self.deferred.take_next(state, &self.tentative) {
             self.on_operation(cx, state, asked);
         } else {

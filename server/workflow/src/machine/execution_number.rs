@@ -1,7 +1,7 @@
 //! The number by which a host's updates name an execution.
 //!
-//! A host can outlive a restore, and then reports attempts from a future that the run no longer has. Their results may be for
-//! other arguments. The number therefore has a hash of the cluster's id above the count of the run's executions.
+//! A host can outlive a restore, and then reports attempts from a future that the run no longer has. Their results may be
+//! for other arguments. The number therefore has a hash of the cluster's id above the count of the run's executions.
 
 use callboard_types::shard::key_hash;
 

@@ -90,14 +90,22 @@ fn a_replay_does_not_begin_a_step_that_was_abandoned_before_it_began() {
     flow.wait(10);
     flow.answer_idle_check();
 
-    let mut flow = flow.after_crash();
-    flow.is_prompt = false;
-    flow.request("loser", step());
-    assert_eq!(flow.request("winner", step()), [value("winner", "winner")]);
-    assert_eq!(flow.request("wait", signal("go")), []);
-    flow.request("loser", Request::Abandon(Default::default()));
-    assert_eq!(flow.answer_idle_check(), []);
-    assert_eq!(flow.run.state().warnings, []);
+    // The loser's request can arrive before or after the end of the replay.
+    for is_late in [false, true] {
+        flow = flow.after_crash();
+        flow.is_prompt = false;
+        if !is_late {
+            flow.request("loser", step());
+        }
+        assert_eq!(flow.request("winner", step()), [value("winner", "winner")]);
+        assert_eq!(flow.request("wait", signal("go")), []);
+        if is_late {
+            assert_eq!(flow.request("loser", step()), []);
+        }
+        flow.request("loser", Request::Abandon(Default::default()));
+        assert_eq!(flow.answer_idle_check(), []);
+        assert_eq!(flow.run.state().warnings, []);
+    }
 }
 
 #[test]
