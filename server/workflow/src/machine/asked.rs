@@ -1,6 +1,6 @@
 //! A host's request, with what the node has found out about it.
 
-use callboard_proto::host::v1::{WorkflowRequest, workflow_request::Request};
+use callboard_proto::host::v1::WorkflowRequest;
 use callboard_types::CallError;
 
 use super::{
@@ -35,16 +35,6 @@ impl Asked {
     #[must_use]
     pub fn request(&self) -> &WorkflowRequest {
         &self.request
-    }
-
-    /// An operation that was abandoned before it began has no entry. A replay requests it, and then abandons it again.
-    pub(super) fn may_have_been_abandoned(&self) -> bool {
-        let can_wait = match &self.request.request {
-            Some(Request::Step(step)) => !step.started,
-            Some(Request::Sleep(_) | Request::Call(_) | Request::Child(_)) => true,
-            _ => false,
-        };
-        can_wait && self.origin.precedes_idle_point
     }
 
     /// Warns of a new operation at a point where an earlier execution has waited without it. A deploy wakes no run.

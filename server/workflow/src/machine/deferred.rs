@@ -54,10 +54,6 @@ impl Deferred {
         Some(asked)
     }
 
-    pub(super) fn may_have_been_abandoned(&self) -> bool {
-        self.queue.front().is_some_and(Asked::may_have_been_abandoned)
-    }
-
     /// Takes the oldest request that can begin after the replay.
     pub(super) fn take_next(&mut self, state: &RunState, tentative: &Tentative) -> Option<Asked> {
         let has_room = !self.queue.is_empty() && permits::has_room(state);

@@ -171,6 +171,7 @@ impl Execution {
             Some(Request::Abandon(_)) => {
                 if let Some(deferred) = self.deferred.abandon(name, &self.tentative) {
                     self.host.refuse(cx, &deferred.request, Stop::Abandoned);
+                    self.tentative.abandon_unbegun(&deferred.request, cx.now.tick);
                 }
                 self.tentative.abandon(name, state, &self.history, cx.now.tick);
                 self.host.respond(cx, index, None);
@@ -242,11 +243,7 @@ impl Execution {
             self.confirm(cx, state);
         }
         let known = (&self.history, &self.starter.unclaimed);
-        let is_held = self.delivery.catch_up.holds(cx, &self.history, request)
-            || asked.may_have_been_abandoned()
-                && self.history.get(&request.name).is_none()
-                && self.may_start(cx, state)
-                && self.host.may_react(cx);
+        let is_held = self.delivery.catch_up.holds(cx, &self.history, request);
         match route(state, known, request, kind, self.may_start(cx, state) && !is_held) {
             Route::Replay { was_refused } => {
                 if was_refused {
@@ -347,10 +344,10 @@ impl Execution {
         if self.tentative.is_empty() || !self.is_past_journal(state) || self.end.is_some() {
             return false;
         }
-        let races = self.tentative.confirm(cx, state, &self.history);
+        let answered = self.tentative.confirm(cx, state, &self.history);
         catch_up::place_stops(cx, &self.history);
         self.sync(cx, state);
-        races.iter().for_each(|race| self.history.mark_delivered(race));
+        answered.iter().for_each(|name| self.history.mark_delivered(name));
         own_permits::release_late(cx, state, &self.history);
         true
     }
@@ -471,8 +468,6 @@ impl Execution {
             self.tentative.add_winner(request.name, winner, self.history.position(), cx.now.tick);
         } else if has_continued && self.confirm(cx, state) {
             self.has_progressed = true;
-        } else if self.deferred.may_have_been_abandoned() && self.host.may_react(cx) {
-            return false;
         } else if self.delivery.catch_up.is_active() {
             return self.catch_up(cx, state);
         } else if let Some(last) = &self.last_request

@@ -19,6 +19,7 @@ use crate::{
 pub(super) enum Route {
     /// The operation has begun in an earlier execution.
     Replay {
+        /// True if a lost race or the run's end has refused it. The function may also have abandoned it before it began.
         was_refused: bool,
     },
     /// The outcome is known, and needs no entry.
@@ -45,7 +46,9 @@ pub(super) fn route(
     let has_started = matches!(&request.request, Some(Request::Step(step)) if step.started);
     let is_running = has_started || kind == Kind::Step && unclaimed.contains(name);
     match (kind, known) {
-        (_, Some(known)) if !known.is_requested => Route::Replay { was_refused: known.is_refused },
+        (_, Some(known)) if !known.is_requested => {
+            Route::Replay { was_refused: known.is_refused && refusal.is_some() }
+        }
         (Kind::Race, None) if is_journal_full(state) => Route::Block(journal_full()),
         (Kind::Race, _) if known.is_none_or(|known| known.kind == kind) => {
             let winner = history

@@ -3,11 +3,14 @@
 //! A bug in one branch ends that branch first, and can make the language cancel its siblings. Storing that as the winner of
 //! a race, or as abandoned operations, would change the run's path even after the bug is fixed.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use callboard_proto::host::v1::WorkflowRequest;
 use callboard_types::Tick;
 
-use super::{history::History, late_outcomes, lifecycle::warn, sending::release_permit};
+use super::{
+    history::History, late_outcomes, lifecycle::warn, permits, request, sending::release_permit,
+};
 use crate::{
     context::Context,
     journal::{Entry, Event, Kind, branch_of, is_loser},
@@ -23,6 +26,8 @@ pub(super) struct Tentative {
     /// Each race with its winner, and the value for [`Entry::before`].
     races: Vec<(String, String, u64)>,
     abandoned: Vec<String>,
+    /// The entries of the operations that were abandoned before they began. A replay could begin them otherwise.
+    unbegun: BTreeMap<String, Entry>,
     /// The limits whose permits the function has released, which a `finally` block also does after a bug.
     released: BTreeSet<String>,
     /// When the first of them was added.
@@ -73,6 +78,14 @@ impl Tentative {
         }
     }
 
+    /// A limit needs no entry, because any replay may acquire a permit and return it.
+    pub(super) fn abandon_unbegun(&mut self, request: &WorkflowRequest, now: Tick) {
+        if !permits::is_limit(request) {
+            self.unbegun.insert(request.name.clone(), request::refusal(request, Stop::Abandoned));
+            self.since.get_or_insert(now);
+        }
+    }
+
     pub(super) fn release(&mut self, name: &str, now: Tick) {
         self.released.insert(name.to_owned());
         self.since.get_or_insert(now);
@@ -101,7 +114,8 @@ impl Tentative {
         });
     }
 
-    /// Stores the decisions, and stops the operations that they end. Returns the names of the races.
+    /// Stores the decisions, and stops the operations that they end. Returns the names of the new entries whose
+    /// outcomes the function has already received.
     pub(super) fn confirm(
         &mut self,
         cx: &mut Context<'_>,
@@ -109,7 +123,7 @@ impl Tentative {
         history: &History,
     ) -> Vec<String> {
         self.confirm_releases(cx, state, history);
-        let Self { races, abandoned, .. } = std::mem::take(self);
+        let Self { races, abandoned, mut unbegun, .. } = std::mem::take(self);
         for (race, winner, before) in &races {
             state.operations += 1;
             state.skippable.clear();
@@ -148,6 +162,12 @@ impl Tentative {
             let has_lost = races.iter().any(|(race, winner, _)| is_loser(&it.name, race, winner));
             has_lost && !it.shielded || abandoned.contains(&it.name)
         });
-        races.into_iter().map(|(race, ..)| race).collect()
+        unbegun.retain(|name, _| history.get(name).is_none() && !request::is_journal_full(state));
+        let mut answered: Vec<String> = races.into_iter().map(|(race, ..)| race).collect();
+        for (name, entry) in unbegun {
+            cx.record(entry);
+            answered.push(name);
+        }
+        answered
     }
 }

@@ -94,16 +94,20 @@ fn a_replay_does_not_begin_a_step_that_was_abandoned_before_it_began() {
     for is_late in [false, true] {
         flow = flow.after_crash();
         flow.is_prompt = false;
-        if !is_late {
-            flow.request("loser", step());
+        let mut requests = [("loser", step()), ("winner", step()), ("wait", signal("go"))];
+        requests.rotate_left(usize::from(is_late));
+        let mut responses = Vec::new();
+        for (name, request) in requests {
+            responses.extend(flow.request(name, request));
         }
-        assert_eq!(flow.request("winner", step()), [value("winner", "winner")]);
-        assert_eq!(flow.request("wait", signal("go")), []);
-        if is_late {
-            assert_eq!(flow.request("loser", step()), []);
-        }
-        flow.request("loser", Request::Abandon(Default::default()));
-        assert_eq!(flow.answer_idle_check(), []);
+        // The function is slow to abandon the loser again.
+        responses.extend(flow.answer_idle_check());
+        responses.extend(flow.answer_idle_check());
+        assert_eq!(responses[0], value("winner", "winner"));
+        assert!(
+            matches!(&responses[1..], [(name, Some(Response::Error(_)))] if name == "loser"),
+            "{responses:?}"
+        );
         assert_eq!(flow.run.state().warnings, []);
     }
 }
