@@ -13,6 +13,9 @@
 
 pub mod json;
 
+/// The version of the host protocol that a node speaks, as (major, minor).
+pub const HOST_PROTOCOL: (u32, u32) = (1, 5);
+
 /// Every file of the protocol with its dependencies, as a serialised `FileDescriptorSet`.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/callboard.binpb"));
 

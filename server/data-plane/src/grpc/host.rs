@@ -25,6 +25,7 @@ use std::{
 
 use arc_swap::ArcSwap;
 use callboard_proto::{
+    HOST_PROTOCOL as PROTOCOL,
     host::v1::{
         ConnectRequest, ConnectResponse, Draining, Hello, HostFrame, Limits, NodeFrame, Topology,
         Welcome, host_frame, host_service_server::HostService, node_frame::Frame, turn_call_result,
@@ -54,8 +55,6 @@ use crate::{
     session::{HostInfo, SessionLink},
 };
 
-/// The host protocol version of this node, as (major, minor).
-const PROTOCOL: (u32, u32) = (1, 5);
 /// The timeout for a host to send its Hello frame.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 /// The size in bytes after which no more frames are added to a stream message.

@@ -3,6 +3,7 @@
 use std::{collections::VecDeque, net::SocketAddr, pin::Pin};
 
 use callboard_proto::{
+    HOST_PROTOCOL,
     host::v1::{
         ConnectRequest, ConnectResponse, HostFrame, Limits, NodeFrame, Register, Registered, Turn,
         TurnRun, Welcome,
@@ -227,9 +228,8 @@ fn welcome(address: SocketAddr) -> Welcome {
     Welcome {
         session_id: 1,
         node_id: 1,
-        protocol_major: 1,
-        // A host refuses a version that lacks a feature of any of its types. A workflow's custom status needs 5.
-        protocol_minor: 5,
+        protocol_major: HOST_PROTOCOL.0,
+        protocol_minor: HOST_PROTOCOL.1,
         strict_limit: false,
         server_version: env!("CARGO_PKG_VERSION").to_owned(),
         nodes: vec![NodeAddress { node_id: 1, address: address.to_string() }],
