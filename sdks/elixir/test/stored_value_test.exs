@@ -23,10 +23,10 @@ defmodule Callboard.StoredValueTest do
 
     def run(_wf, "fare"), do: struct(Fare)
 
-    def run(wf, "compare") do
+    def run(wf, "pass on") do
       stored = step!(wf, :quote, fn -> struct(Fare) end, as: Fare)
       signal!(wf, :deployed)
-      stored == struct(Fare)
+      stored
     end
 
     def run(wf, input) do
@@ -90,6 +90,14 @@ defmodule Callboard.StoredValueTest do
              deploy(kit, "result", @fare, [off: 30], discount: 0)
 
     assert message =~ ~s(the operation "quote" has the field "off")
+  end
+
+  test "a removed field of a result causes a warning, and an added one does not", %{kit: kit} do
+    assert [{"FIELD_NOT_RESTORED", message}] =
+             deploy(kit, "result", @fare, [off: 30, note: "x"], off: 0)
+
+    assert message =~ ~s(the operation "quote" has the field "note")
+    assert deploy(kit, "result", @fare, [off: 30], off: 0, note: "") == []
   end
 
   test "a renamed field of a child's result causes a warning", %{kit: kit} do
@@ -163,20 +171,19 @@ defmodule Callboard.StoredValueTest do
     assert message =~ "[:due], which #{inspect(@refused)} no longer has"
   end
 
-  test "added, removed and null fields cause no warning", %{kit: kit} do
-    for {input, module} <- [{"result", @fare}, {"step", @refused}],
-        {old, new} <- [{[a: 1], [a: 1, b: 2]}, {[a: 1, b: 2], [a: 1]}, {[a: nil], [b: 2]}],
-        do: assert(deploy(kit, input, module, old, new) == [])
+  test "added, removed and null fields of an exception cause no warning", %{kit: kit} do
+    for {old, new} <- [{[a: 1], [a: 1, b: 2]}, {[a: 1, b: 2], [a: 1]}, {[a: nil], [b: 2]}],
+        do: assert(deploy(kit, "step", @refused, old, new) == [])
   end
 
-  test "a result whose struct has lost a field equals a new one", %{kit: kit} do
-    run = {Flow, "compared"}
-    define(@fare, off: 1, note: "old")
-    {:ok, _started} = Run.start(run, "compare")
+  test "after a rollback, a result that is passed on keeps its newer field", %{kit: kit} do
+    run = {Flow, "passed on"}
+    define(@fare, off: 1, note: "new")
+    {:ok, _started} = Run.start(run, "pass on")
     Test.advance(kit, 0)
     define(@fare, off: 1)
     :ok = Run.signal(run, :deployed)
-    assert Run.result(run) == {:ok, true}
+    assert Run.result(run) == {:ok, %{"off" => 1, "note" => "new"}}
   end
 
   test "a missing exception causes a warning, unless its child may be foreign", %{kit: kit} do

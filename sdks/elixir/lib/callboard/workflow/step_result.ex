@@ -20,12 +20,7 @@ defmodule Callboard.Workflow.StepResult do
   @doc "Decodes the value of an operation, and reports a type that no longer fits it."
   @spec restore!(Workflow.t(), atom(), String.t(), term(), Struct.type() | nil) :: term()
   def restore!(wf, kind, name, json, type) do
-    case kind do
-      # A field that a deploy has removed would make the struct unequal to a new one.
-      :step -> JSON.load!(json, "result", type || :any, :drop)
-      :signal -> JSON.load!(json, "signal.#{name}", type || :any)
-      _reply -> JSON.load!(json, "result", type || :any)
-    end
+    JSON.load!(json, if(kind == :signal, do: "signal.#{name}", else: "result"), type || :any)
   rescue
     error ->
       # Callers can read notices, so they omit the exception, which may quote the value.
@@ -60,22 +55,22 @@ defmodule Callboard.Workflow.StepResult do
   @spec check_stored(Workflow.t(), String.t(), term(), Struct.type() | nil) :: :ok
   def check_stored(wf, operation, json, type) do
     subject = "the stored result of the operation #{inspect(operation)}"
-    report_renamed(wf, "FIELD_NOT_RESTORED", subject, json, type)
+    report_undeclared(wf, "FIELD_NOT_RESTORED", subject, json, type)
   end
 
   @doc "Checks an input or a signal. The node warns only if the first execution has read the field."
   @spec check_sent(Workflow.t(), String.t(), term(), Struct.type() | nil) :: :ok
   def check_sent(wf, subject, json, type),
-    do: report_renamed(wf, "FIELD_IGNORED", subject, json, type)
+    do: report_undeclared(wf, "FIELD_IGNORED", subject, json, type)
 
-  defp report_renamed(wf, reason, subject, json, type) do
-    for field <- renamed(type, json) |> Enum.uniq() |> Enum.take(@fields_max) do
+  # A field that was only removed counts too, because it makes the struct unequal to a new one.
+  defp report_undeclared(wf, reason, subject, json, type) do
+    for {field, renamed?} <- undeclared(type, json) |> Enum.uniq() |> Enum.take(@fields_max) do
       message =
-        "#{subject} has the field #{inspect(field)}, which its type no longer reads, and lacks " <>
-          "another field; if you have renamed the field, declare the old name too until this " <>
-          "run has finished"
+        "#{subject} has the field #{inspect(field)}, which its type no longer reads; if you " <>
+          "have renamed or removed the field, declare the old name until this run has finished"
 
-      Execution.warn(wf, reason, message)
+      Execution.warn(wf, if(renamed?, do: reason, else: "FIELD_IGNORED"), message)
     end
 
     :ok
@@ -100,24 +95,24 @@ defmodule Callboard.Workflow.StepResult do
   defp pairs?(map) when is_non_struct_map(map), do: pairs?(Map.values(map))
   defp pairs?(_value), do: false
 
-  defp renamed({:optional, type}, json), do: renamed(type, json)
+  defp undeclared({:optional, type}, json), do: undeclared(type, json)
 
-  defp renamed({kind, type}, json) when kind in [:list, :set] and is_list(json),
-    do: json |> Enum.take(@elements_max) |> Enum.flat_map(&renamed(type, &1))
+  defp undeclared({kind, type}, json) when kind in [:list, :set] and is_list(json),
+    do: json |> Enum.take(@elements_max) |> Enum.flat_map(&undeclared(type, &1))
 
-  defp renamed({_map, _keys, values}, json) when is_non_struct_map(json),
-    do: renamed({:list, values}, Map.values(Object.fields(json)))
+  defp undeclared({_map, _keys, values}, json) when is_non_struct_map(json),
+    do: undeclared({:list, values}, Map.values(Object.fields(json)))
 
-  defp renamed(type, json) when type not in [nil, :any] and is_non_struct_map(json),
-    do: if(Struct.typed?(type), do: renamed_in_struct(type, Object.fields(json)), else: [])
+  defp undeclared(type, json) when type not in [nil, :any] and is_non_struct_map(json),
+    do: if(Struct.typed?(type), do: undeclared_in_struct(type, Object.fields(json)), else: [])
 
-  defp renamed(_type, _json), do: []
+  defp undeclared(_type, _json), do: []
 
-  # A field that was only added or only removed is a compatible change.
-  defp renamed_in_struct(module, json) do
+  defp undeclared_in_struct(module, json) do
     types = for {name, type, _default} <- module.__callboard_fields__(), do: {"#{name}", type}
     {known, unknown} = Map.split(json, Enum.map(types, &elem(&1, 0)))
-    own = for {name, value} <- unknown, value != nil, map_size(known) < length(types), do: name
-    own ++ Enum.flat_map(types, fn {name, type} -> renamed(type, known[name]) end)
+    lacks_field? = map_size(known) < length(types)
+    own = for {name, value} <- unknown, do: {name, lacks_field? and value != nil}
+    own ++ Enum.flat_map(types, fn {name, type} -> undeclared(type, known[name]) end)
   end
 end
