@@ -41,7 +41,7 @@ def describe(body: object, find_ownership: Callable[[], Ownership]) -> str:
         for name, value in variables.items()
     ]
     # A deploy that adds a variable or a field must not count as a change of the values.
-    shape = [(name, _field_names(value)) for name, value in variables.items()]
+    shape = [(name, field_names(value)) for name, value in variables.items()]
     return f"{_digest(shape)}:{_digest(values)}" if any(values) else ""
 
 
@@ -97,7 +97,7 @@ def _parts(value: Any) -> list[object] | None:
         parts = value
     elif isinstance(value, dict):
         parts = itertools.chain.from_iterable(value.items())
-    elif names := _field_names(value):
+    elif names := field_names(value):
         # Clients keep their connections and caches in private attributes.
         parts = (getattr(value, name, None) for name in names if not name.startswith("_"))
     else:
@@ -113,7 +113,8 @@ def _is_immutable(value: Any) -> bool:
     return bool(value.__dataclass_params__.frozen) if is_record else isinstance(value, tuple)
 
 
-def _field_names(value: object) -> list[str]:
+def field_names(value: object) -> list[str]:
+    """Returns the fields of a dataclass, a Pydantic model or a named tuple."""
     kind = type(value)
     holders = ("__dataclass_fields__", "__pydantic_fields__")
     names = [name for holder in holders for name in getattr(kind, holder, ())]

@@ -6,12 +6,13 @@ therefore also keeps hashes of those names, in a parameter of its content type.
 
 from __future__ import annotations
 
-import dataclasses
 import enum
 import itertools
 import zlib
 from collections.abc import Iterable
 from typing import Any
+
+from .captured import field_names
 
 _PARAMETER = "; names="
 #: These limits bound the work for each result, and the size of the parameter.
@@ -57,10 +58,7 @@ def _parts(value: Any) -> Iterable[tuple[object, object]]:
         return enumerate(value)
     if isinstance(value, dict):
         return value.items()
-    is_record = dataclasses.is_dataclass(type(value))
-    holder = "__dataclass_fields__" if is_record else "__pydantic_fields__"
-    fields = getattr(type(value), holder, ())
-    return ((field, getattr(value, field, None)) for field in fields)
+    return ((field, getattr(value, field, None)) for field in field_names(value))
 
 
 def _hash(text: str) -> str:
