@@ -57,9 +57,11 @@ async def perform(it: Fields, prefix: str, wf: Workflow) -> Any:
         case "step":
             line = {"name": path, "seen": len(notes)}
             arguments = [it["argument"]] if "argument" in it else []
+            # A deploy that adds an undo must not change what the step has captured.
+            behaviour = {key: value for key, value in it.items() if key != "undo"}
             return await wf.step(
                 name,
-                partial(body, wf, it, line, "step", None),
+                partial(body, wf, behaviour, line, "step", None),
                 *([notes] if it.get("observe") else arguments),
                 undo=partial(body, wf, it["undo"], line, "undo") if "undo" in it else None,
                 retry=RetryPolicy(it.get("attempts", 0), it.get("pause_ms", 0) / 1000),
