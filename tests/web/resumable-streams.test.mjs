@@ -109,21 +109,20 @@ test("a stop reaches the writer and a reader that began at a later position", as
   finish();
 });
 
-test("after a crash of the node, a page has each value once, and sees the writer's error", async (context) => {
+test("after a crash of the node, a step continues to write, and a page has each value once and sees the writer's error", async (context) => {
   const page = await visit(context, "dee", "dee:crash");
-  const [nextKept, nextLost] = await startWriting("dee:crash", ["kept", "lost"], "No more paper");
-  const [kept, lost] = [await nextKept(), await nextLost()];
+  const [nextKept, nextRunning] = await startWriting("dee:crash", ["kept", "running"], "No more paper");
+  const [kept, running] = [await nextKept(), await nextRunning()];
   await kept.out.write("kept ");
   kept.finish();
   await shows(page, "kept | 1 | open");
   const waiting = async () => (await (await fetch(`${node.url}/v1/default/Writing/dee:crash/status`, { headers: { authorization: `Bearer ${ADMIN}` } })).json()).waiting;
   while ((await waiting()).length > 1);
-  await lost.out.write("lost");
-  await shows(page, "kept lost | 2 | open");
+  await running.out.write("before ");
+  await shows(page, "kept before | 2 | open");
   await node.stop("SIGKILL");
   await node.start();
-  const again = await nextLost();
-  await again.out.write("again");
-  again.finish();
-  await shows(page, "kept again | 2 | No more paper");
+  await running.out.write("after");
+  running.finish();
+  await shows(page, "kept before after | 3 | No more paper");
 });
