@@ -24,6 +24,7 @@ const ELSEWHERE = new Set([
   "callboard_projection_needs_rebuild",
   "callboard_store_key_encryptions",
   "callboard_tls_certificate_expires_timestamp_seconds",
+  "callboard_workflow_repeated_failures_total",
   "callboard_workflow_runs_total",
 ]);
 
