@@ -65,6 +65,85 @@ internal static class WorkflowValueTests
         Contains("The variable files has changed during the step download", await WarningsAsync(node));
     }
 
+    public static async Task AStepThatChangesDataWarnsHoweverItReachesIt()
+    {
+        static Task Wrap(WorkflowContext wf, Action work) => wf.StepAsync("work", _ => Task.Run(work));
+        static Task ChangeAsync(WorkflowContext wf, string variable)
+        {
+            var (total, amounts, prices, basket) = (0, new int[1], new Dictionary<string, int> { ["tea"] = 1 }, new Basket());
+            return variable switch
+            {
+                "total" => Wrap(wf, () => total += 5),
+                "amounts" => Wrap(wf, () => amounts[0] = 7),
+                "prices" => Wrap(wf, () => prices["tea"] = 2),
+                _ => Throws<ActorException>("", () => wf.StepAsync("work", async _ =>
+                {
+                    await Task.Yield();
+                    basket.Status = "paid";
+                    throw new ActorException("DECLINED", "");
+                })),
+            };
+        }
+        foreach (var variable in new[] { "total", "amounts", "prices", "basket" })
+        {
+            await using var node = await StartAsync(async (wf, _) =>
+            {
+                await ChangeAsync(wf, variable);
+                return "";
+            });
+            await Run(node).ResultAsync();
+            Contains($"The variable {variable} has changed during the step work", await WarningsAsync(node));
+        }
+    }
+
+    public static async Task AStepThatChangesAFieldWarnsUnlessItWasInjected()
+    {
+        await using var node = await TestNode.StartAsync(new ActorHost().Add(() => new Charger([])));
+        var run = node.Client.Workflow(new WorkflowRef<string, string>(nameof(Charger)), "run");
+        await run.RunAsync("");
+        Contains("The variable _isCharged has changed during the step charge", string.Concat((await run.StatusAsync()).Warnings));
+    }
+
+    public static async Task AVariableThatChangesBeforeTheAttemptWarnsOnlyIfTheStepUsesIt()
+    {
+        await using var node = await StartAsync(async (wf, _) =>
+        {
+            var (item, other) = ("a", 0);
+            var next = () => other++;
+            var first = wf.StepAsync("first", _ => Task.FromResult(item));
+            next();
+            await first;
+            var second = wf.StepAsync("second", _ => Task.FromResult(item));
+            item = "b";
+            return await second;
+        });
+        await Run(node).ResultAsync();
+        Contains("The step second reads the variable item", await WarningsAsync(node));
+    }
+
+    private sealed class Basket
+    {
+        public string Status { get; set; } = "new";
+    }
+
+    private sealed class Charger(List<string> effects) : Workflow<string, string>
+    {
+        private bool _isCharged;
+
+        public override async Task<string> RunAsync(WorkflowContext wf, string input)
+        {
+            await wf.StepAsync("log", _ => Task.Run(() => effects.Add("logged")));
+            await wf.StepAsync("charge", _ => ChargeAsync());
+            return $"{_isCharged}";
+        }
+
+        private async Task ChargeAsync()
+        {
+            await Task.Yield();
+            _isCharged = true;
+        }
+    }
+
     public static async Task ARenamedFieldOfAChildsResultWarns()
     {
         var child = new WorkflowRef<string, Renamed>(nameof(Quoter));

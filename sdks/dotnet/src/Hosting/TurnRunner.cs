@@ -52,7 +52,7 @@ internal sealed class TurnRunner(Turn turn, ActorHost host, IServiceProvider? re
             {
                 actor = created;
                 var function = Decode("INVALID_ARGUMENT_PAYLOAD", ErrorCode.InvalidArgument, () => ((IWorkflow)created).Bind(turn.Argument));
-                return await new Execution(turn, context.Callbacks, Log).RunAsync(function).ConfigureAwait(false);
+                return await new Execution(turn, created, context.Callbacks, Log).RunAsync(function).ConfigureAwait(false);
             }
             created.Attach(context);
             return await RunActionAsync(actor = created, action, type.Settings.StateVersion, context).ConfigureAwait(false);

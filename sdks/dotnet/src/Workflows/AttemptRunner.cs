@@ -19,8 +19,8 @@ internal sealed class AttemptRunner(Execution execution, Callbacks callbacks, Ac
         }
     }
 
-    /// <summary>Returns the attempt's report. The body calls the application's lambda.</summary>
-    public async Task<object> RunAsync<T>(Func<StepAttempt, Task<T>> body, Delegate lambda)
+    /// <summary>Returns the attempt's report. It gets the variables as they were when the function requested the step.</summary>
+    public async Task<object> RunAsync<T>(Func<StepAttempt, Task<T>> body, CapturedValues requested)
     {
         using var abort = CancellationTokenSource.CreateLinkedTokenSource(callbacks.Token);
         var attempt = new StepAttempt(order.Number, order.IdempotencyKey, abort.Token)
@@ -30,7 +30,7 @@ internal sealed class AttemptRunner(Execution execution, Callbacks callbacks, Ac
             OnHeartbeat = execution.Requests.IsExtended ? Heartbeat : null,
             OnRenamedField = field => execution.Requests.Guard.OnRenamedField($"checkpoint of the step {name}", field),
         };
-        var report = Task.Run(() => ReportAsync(it => WatchVariablesAsync(body, it, lambda), attempt));
+        var report = Task.Run(() => ReportAsync(it => WatchVariablesAsync(body, it, requested), attempt));
         await Execution.ObserveAsync(report.WaitAsync(WatchDelay));
         if (!report.IsCompleted && WatchAsync(abort.Token) is var watch && await Task.WhenAny(report, watch) == watch)
         {
@@ -94,17 +94,26 @@ internal sealed class AttemptRunner(Execution execution, Callbacks callbacks, Ac
     }
 
     /// <summary>Lambdas share their variables with the function, so a change is the step's only if no branch has run.</summary>
-    private async Task<T> WatchVariablesAsync<T>(Func<StepAttempt, Task<T>> body, StepAttempt attempt, Delegate lambda)
+    private async Task<T> WatchVariablesAsync<T>(Func<StepAttempt, Task<T>> body, StepAttempt attempt, CapturedValues requested)
     {
         var period = execution.Requests.Scheduler.QuietPeriod;
-        var before = CapturedValues.Snapshot(lambda);
-        var value = await body(attempt);
-        var changed = CapturedValues.Snapshot(lambda).FirstOrDefault(it => it.Value != before[it.Key]).Key;
-        if (changed is not null && period is not null && period == execution.Requests.Scheduler.QuietPeriod)
+        var before = requested.ReadAgain();
+        if (requested.FindReplaced(before) is { } stale)
         {
-            execution.Requests.Guard.OnChangedVariable(name, changed);
+            execution.Requests.Guard.OnStaleVariable(name, stale);
         }
-        return value;
+        try
+        {
+            return await body(attempt);
+        }
+        finally
+        {
+            var changed = before.FindChanged(before.ReadAgain());
+            if (changed is not null && period is not null && period == execution.Requests.Scheduler.QuietPeriod)
+            {
+                execution.Requests.Guard.OnChangedVariable(name, changed);
+            }
+        }
     }
 
     private async Task<object> ReportAsync<T>(Func<StepAttempt, Task<T>> body, StepAttempt attempt)

@@ -1,70 +1,51 @@
 using System.Collections;
-using System.Collections.Concurrent;
-using System.Globalization;
-using System.Reflection;
 using System.Runtime.CompilerServices;
 using System.Security.Cryptography;
 using System.Text;
 
 namespace Callboard;
 
-/// <summary>Describes the immutable values that the lambda of a step captures, which a replay compares.</summary>
-internal static class CapturedValues
+/// <summary>The variables that the lambda of a step uses, as they were at one moment.</summary>
+internal sealed class CapturedValues
 {
-    private const int DepthMax = 3;
-    private const int ItemsMax = 32;
-    private static readonly ConcurrentDictionary<Type, FieldInfo[]> Fields = new();
+    private readonly Delegate _lambda;
+    private readonly Ownership _ownership;
+    private readonly List<Variable> _variables = [];
+    private readonly SortedSet<string> _shape = new(StringComparer.Ordinal);
 
-    /// <summary>Returns the value for the request's field "captured", or null without such values.</summary>
-    public static string? Describe(Delegate body)
+    public CapturedValues(Delegate lambda, Ownership ownership)
     {
-        var values = body.Target is { } target && IsClosure(target.GetType()) && !IsOwn(target.GetType()) ? TextOf(target, DepthMax) : "";
-        return values is "" ? null : $"{Digest(ShapeOf(body.Target!.GetType(), DepthMax))}:{Digest(values)}";
+        (_lambda, _ownership) = (lambda, ownership);
+        foreach (var (name, value) in ownership.VariablesOf(lambda))
+        {
+            _shape.Add(name);
+            _variables.Add(new(name, value is null, SurfaceOf(value), new ValueText(ownership, _shape).Of(value)));
+        }
     }
 
-    /// <summary>Describes the variables of a lambda's own scope and the sizes of their collections, by name.</summary>
-    public static Dictionary<string, string> Snapshot(Delegate body) =>
-        body.Target is { } target && IsClosure(target.GetType()) && !IsOwn(target.GetType())
-            ? Fields.GetOrAdd(target.GetType(), FieldsOf).Where(IsVariable).ToDictionary(it => it.Name, it => StateOf(it.GetValue(target)))
-            : [];
+    /// <summary>Returns the value for the request's field "captured". A deploy that adds a variable or a field changes only its shape.</summary>
+    public string? Describe() => _variables.All(it => it.Content is "")
+        ? null
+        : $"{Digest(string.Join(',', _shape))}:{Digest(string.Join(',', _variables.Select(it => it.Content)))}";
 
-    /// <summary>The compiler adds fields for the outer scopes and for cached delegates.</summary>
-    private static bool IsVariable(FieldInfo field) => !field.Name.Contains('<');
+    public CapturedValues ReadAgain() => new(_lambda, _ownership);
 
-    private static string StateOf(object? value) => value switch
-    {
-        ICollection items => $"{items.Count} {TextOf(value, DepthMax)}",
-        StringBuilder text => $"{text.Length}",
-        _ => $"{value is null} {TextOf(value, DepthMax)}",
-    };
+    /// <summary>Ignores the fields of an object, because the function may change some that the step does not read.</summary>
+    public string? FindReplaced(CapturedValues later) => Find(later, (old, current) => !old.IsNull && old.Surface != current.Surface);
+
+    public string? FindChanged(CapturedValues later) => Find(later, (old, current) => old != current);
 
     private static string Digest(string text) => Convert.ToHexString(SHA256.HashData(Encoding.UTF8.GetBytes(text)));
 
-    /// <summary>A deploy that adds a variable or a field must not count as a change of the values.</summary>
-    private static string ShapeOf(Type type, int depth) =>
-        depth == 0 ? "" : string.Concat(Fields.GetOrAdd(type, FieldsOf).Select(it => $"{it.Name}({ShapeOf(it.FieldType, depth - 1)})"));
+    private string? Find(CapturedValues later, Func<Variable, Variable, bool> differs) =>
+        _variables.Zip(later._variables).FirstOrDefault(it => differs(it.First, it.Second)).First?.Name;
 
-    private static bool IsOwn(Type type) => type.Assembly == typeof(CapturedValues).Assembly;
-
-    private static bool IsClosure(Type type) => type.IsDefined(typeof(CompilerGeneratedAttribute)) && type.Name.StartsWith("<>c", StringComparison.Ordinal);
-
-    /// <summary>Returns an empty text for a mutable value, which other runs may share.</summary>
-    private static string TextOf(object? value, int depth) => value switch
+    private string SurfaceOf(object? value) => value switch
     {
-        DateTime time => $"{time.Ticks}\n",
-        DateTimeOffset time => $"{time.UtcTicks}\n",
-        string or bool or char or Enum or int or long or double or decimal or Guid or DateOnly or TimeSpan =>
-            string.Create(CultureInfo.InvariantCulture, $"{value}\n"),
-        // A helper passes arguments in an array.
-        object[] items when depth > 0 => string.Concat(items.Take(ItemsMax).Select(it => TextOf(it, depth - 1))),
-        not null when depth > 0 => string.Concat(Fields.GetOrAdd(value.GetType(), FieldsOf).Select(it => TextOf(it.GetValue(value), depth - 1))),
-        _ => "",
+        string or ValueType => new ValueText(_ownership, new HashSet<string>()).Of(value),
+        ICollection items when _ownership.IsOwn(items) && ValueText.IsOrderedCollection(items) => $"{RuntimeHelpers.GetHashCode(items)} {items.Count}",
+        _ => $"{RuntimeHelpers.GetHashCode(value)}",
     };
 
-    private static FieldInfo[] FieldsOf(Type type)
-    {
-        var isRecord = type.GetMethod("<Clone>$") is not null && !IsOwn(type);
-        var fields = type.GetFields(BindingFlags.Instance | BindingFlags.Public | BindingFlags.NonPublic);
-        return [.. fields.Where(it => IsClosure(type) || (isRecord && it.IsInitOnly)).OrderBy(it => it.Name, StringComparer.Ordinal)];
-    }
+    private sealed record Variable(string Name, bool IsNull, string Surface, string Content);
 }

@@ -25,12 +25,14 @@ internal sealed record WorkflowResponse(
 }
 
 /// <summary>One call of a workflow function. After a suspension its tasks never complete, so the garbage collector removes them.</summary>
-internal sealed class Execution(Turn turn, Callbacks callbacks, Action<string, Exception?> log)
+internal sealed class Execution(Turn turn, object workflow, Callbacks callbacks, Action<string, Exception?> log)
 {
     private readonly ConcurrentDictionary<string, Func<UndoOrder, Task>> _compensations = new();
     private readonly Dictionary<string, Task<WorkflowResponse>> _patches = [];
 
     public RequestChannel Requests { get; } = new(turn, callbacks, log);
+
+    public Ownership Ownership { get; } = new(workflow);
 
     public ActorId Run => turn.Actor;
 

@@ -85,6 +85,9 @@ internal sealed class ReplayGuard(RequestChannel requests, Action<string, Except
     public void OnChangedVariable(string step, string variable) => Warn(ArgumentsChanged, () =>
         $"The variable {variable} has changed during the step {step}. A replay skips the step, so return the new value instead.");
 
+    public void OnStaleVariable(string step, string variable) => Warn(ArgumentsChanged, () =>
+        $"The step {step} reads the variable {variable}, which has changed since the function requested the step. Pass the value with StepWithAsync.");
+
     public void OnLostFields(string operation, string fields) => Warn(ErrorNotRestored, () =>
         $"The error of the operation {operation} has lost data in {fields}. The journal omits credentials, large values, and values that JSON "
         + "cannot restore exactly. Inspect the exception inside the step, or give such fields plain data types.");

@@ -209,8 +209,9 @@ public sealed class WorkflowContext
         string name, JsonElement arguments, Delegate lambda, Func<StepAttempt, Task<T>> body, Func<Maybe<T>, StepAttempt, Task>? undo, StepOptions? options)
     {
         Task Compensate(UndoOrder order) => Root.StepAsync(order.Name, attempt => undo(order.Result<T>(), attempt with { StepKey = order.StepKey }));
-        Task<object> Attempt(AttemptOrder order) => _execution.NewAttempt(Prefix + name, order).RunAsync(body, lambda);
-        var captured = _execution.Requests.IsExtended ? CapturedValues.Describe(lambda) : null;
+        var variables = new CapturedValues(lambda, _execution.Ownership);
+        Task<object> Attempt(AttemptOrder order) => _execution.NewAttempt(Prefix + name, order).RunAsync(body, variables);
+        var captured = _execution.Requests.IsExtended ? variables.Describe() : null;
         var step = NewOperation(name, "step", (options ?? new()).Describe(arguments, captured)) with { Attempt = Attempt };
         return Restore<T>("step", step.Name, (await _execution.RequestAsync(step, undo is null ? null : Compensate)).Value);
     }
