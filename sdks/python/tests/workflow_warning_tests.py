@@ -175,6 +175,14 @@ async def changed_variable(wf: Workflow) -> None:
     await wf.step("count", count)
 
 
+async def variable_that_changes_before_the_attempt(wf: Workflow) -> None:
+    item = "a"
+    shipping = asyncio.create_task(wf.step("ship", lambda: item))
+    await asyncio.sleep(0)
+    item = "b"
+    await shipping
+
+
 async def changed_through_a_helper(wf: Workflow) -> None:
     sent = []
 
@@ -327,6 +335,7 @@ WARNINGS = {
     changed_receiver: "ARGUMENTS_CHANGED: .*'pay' has changed its Cart.*",
     changed_through_closure: "ARGUMENTS_CHANGED: .*'pay' has changed a captured variable.*",
     changed_variable: "ARGUMENTS_CHANGED: .*'count' has changed a captured variable.*",
+    variable_that_changes_before_the_attempt: "ARGUMENTS_CHANGED: .*'ship' reads .*'item'.*",
     changed_through_a_helper: "ARGUMENTS_CHANGED: .*'send' has changed a captured variable.*",
     changed_private_field: "ARGUMENTS_CHANGED: .*'work' has changed its Job.*",
     advanced_iterator: "ARGUMENTS_CHANGED: .*'read' has changed a captured variable.*",

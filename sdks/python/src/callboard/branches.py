@@ -136,6 +136,10 @@ class Branches:
         """Warns of a running step that has changed an object of the function."""
         self._warn("ARGUMENTS_CHANGED", self.receivers.describe_change())
 
+    def report_stale_variables(self, step: str) -> None:
+        """Warns of an attempt that would read other values than the step had at its request."""
+        self._warn("ARGUMENTS_CHANGED", self.receivers.describe_stale(step))
+
     def end_race(self, losers: set[asyncio.Future[Any]], has_waited: bool) -> None:
         """Records that `asyncio.wait` returns to the running task while these are pending."""
         mark_lost(losers, race=object())

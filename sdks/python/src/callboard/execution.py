@@ -330,6 +330,7 @@ class Execution:
 
     def _begin_attempt(self, operation: _Operation, granted: pb.StepAttempt) -> None:
         assert operation.body is not None, "only steps have attempts"
+        self._branches.report_stale_variables(operation.request.name)
         identity = pb.StepUpdate(
             run=self.actor,
             token=self._turn.execution.token,

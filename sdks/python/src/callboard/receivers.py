@@ -39,6 +39,8 @@ class _Watch:
     objects: list[object]
     #: The ids of objects that outlive the execution, and that steps may therefore change.
     shared: set[int]
+    #: The function's captured variables by name, each with its state at the step's request.
+    variables: dict[str, tuple[CellType, list[object]]]
     content: list[object] | None = None
 
 
@@ -59,9 +61,11 @@ class Receivers:
             own = set(map(id, _reachable(variables, shared))) if bound else set()
             objects = [one for one in bound if id(one) in own and id(one) not in shared]
             local_names = _cell_names(frames)
-            objects += [cell for it, cell in cells.items() if it in local_names]
+            own_cells = {it: cell for it, cell in cells.items() if it in local_names}
+            objects += own_cells.values()
             if objects:
-                self._watches[name] = _Watch(objects, shared)
+                states = {it: (cell, _cell_state(cell, shared)) for it, cell in own_cells.items()}
+                self._watches[name] = _Watch(objects, shared, states)
         try:
             yield
         finally:
@@ -72,11 +76,24 @@ class Receivers:
         for watch in self._watches.values():
             watch.content = _reachable(watch.objects, watch.shared)
 
+    def describe_stale(self, name: str) -> str | None:
+        """Describes a variable that has changed between a step's request and its attempt."""
+        watch = self._watches.get(name)
+        if watch is None:
+            return None
+        for variable, (cell, before) in watch.variables.items():
+            if before and not _are_same(before, _cell_state(cell, watch.shared)):
+                return (
+                    f"the step {name!r} reads the variable {variable!r}, which has changed since "
+                    "the function requested the step; pass the value as an argument"
+                )
+        return None
+
     def describe_change(self) -> str | None:
         """Describes a change since `record`."""
         for name, watch in self._watches.items():
             before, after = watch.content, _reachable(watch.objects, watch.shared)
-            if before and (len(before) != len(after) or not all(map(_is_same, before, after))):
+            if before and not _are_same(before, after):
                 kind = type(watch.objects[0])
                 subject = "a captured variable" if kind is CellType else f"its {kind.__name__}"
                 return (
@@ -170,6 +187,21 @@ def _state_of(value: Any) -> list[object]:
     if isinstance(value, GeneratorType) and (frame := value.gi_frame) is not None:
         return [frame.f_lasti, *frame.f_locals.values()]
     return [operator.length_hint(value)] if isinstance(value, Iterator) else []
+
+
+def _cell_state(cell: CellType, shared: set[int]) -> list[object]:
+    """Leaves out the fields of an object, because the function may change some that the step does
+    not read. It is empty for a variable that the function assigns later.
+    """
+    with contextlib.suppress(ValueError):
+        value = cell.cell_contents
+        is_own_container = isinstance(value, (dict, list, set)) and id(value) not in shared
+        return [value, len(value)] if is_own_container else [value]
+    return []
+
+
+def _are_same(one: list[object], other: list[object]) -> bool:
+    return len(one) == len(other) and all(map(_is_same, one, other))
 
 
 def _is_same(one: object, other: object) -> bool:

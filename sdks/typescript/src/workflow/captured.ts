@@ -68,10 +68,14 @@ export function watchCaptured({ def, branches, alwaysReplays }: WorkflowExecutio
       warn(`reads the variable "${stale}", which the function has changed since it requested the step; pass the value in "args"`);
     }
     const { reaction } = branches;
-    const result = await step.body(context);
-    const assigned = budget.spend(() => captured.findAssigned());
-    if (assigned !== undefined) {
-      warn(`assigns the variable "${assigned}", which a replay does not repeat; return the value from the step`);
+    let result: unknown;
+    try {
+      result = await step.body(context);
+    } finally {
+      const assigned = budget.spend(() => captured.findAssigned());
+      if (assigned !== undefined) {
+        warn(`assigns the variable "${assigned}", which a replay does not repeat; return the value from the step`);
+      }
     }
     // After another outcome, the function may have changed the object on purpose.
     const changed = branches.reaction === reaction && stale === undefined ? budget.spend(() => captured.findModified()[0]) : undefined;
