@@ -9,6 +9,7 @@ pub(super) const FIELD_IGNORED: &str = "FIELD_IGNORED";
 const FIELD_NOT_RESTORED: &str = "FIELD_NOT_RESTORED";
 const FOREIGN_WAIT: &str = "FOREIGN_WAIT";
 const NATIVE_CONCURRENCY: &str = "NATIVE_CONCURRENCY";
+const SIGNAL_NOT_AWAITED: &str = "SIGNAL_NOT_AWAITED";
 const STEP_DROPPED: &str = "STEP_DROPPED";
 const STEP_NOT_AWAITED: &str = "STEP_NOT_AWAITED";
 const STEP_NOT_POLLED: &str = "STEP_NOT_POLLED";
@@ -59,6 +60,14 @@ pub(super) fn open_choice(read: &str, other: &str) -> WorkflowNotice {
          `biased;`, may then choose the other one in a replay; keep polling them, or use `race`"
     );
     warning(NATIVE_CONCURRENCY, message)
+}
+
+pub(super) fn polled_signal(name: &str) -> WorkflowNotice {
+    let message = format!(
+        "the function has polled the wait {name:?} without waiting for it, as `now_or_never` does, which never receives a \
+         signal; use `signal_within` with a zero timeout, or `race`"
+    );
+    warning(SIGNAL_NOT_AWAITED, message)
 }
 
 pub(super) fn dropped_step(name: &str) -> WorkflowNotice {

@@ -42,6 +42,8 @@ struct State {
     /// The operation that has received the newest response.
     newest: Option<u32>,
     response_count: u64,
+    /// The number of those responses that were not attempts.
+    outcome_count: u64,
     /// Collects the operations that are polled during [`Operations::trace`].
     trace: Option<Vec<u32>>,
     /// The operations that each poll of the function reaches. Those inside `FuturesUnordered` are not among them.
@@ -85,6 +87,7 @@ impl Operations {
             slots: BTreeMap::new(),
             newest: None,
             response_count: 0,
+            outcome_count: 0,
             trace: None,
             awaited: BTreeSet::new(),
             overtaken: None,
@@ -144,6 +147,7 @@ impl Operations {
         }
         state.newest = sent.operation;
         state.response_count += 1;
+        state.outcome_count += u64::from(sent.operation.is_some() && !is_attempt(&response));
         let arrival = state.response_count;
         if let Some(slot) = sent.operation.and_then(|id| state.slots.get_mut(&id)) {
             slot.response = Some(response);
@@ -198,12 +202,15 @@ impl Operations {
 
     /// Keeps signals away from the waits that were woken and not polled since, until the function polls them again.
     pub(super) fn pause_unread(&self) {
-        let State { slots, outbox, .. } = &mut *self.state.lock();
+        let State { slots, outbox, outcome_count, .. } = &mut *self.state.lock();
         for slot in slots.values_mut().filter(|it| it.waker.is_none() && it.response.is_none()) {
             if matches!(slot.request.request, Some(Request::Signal(_)))
                 && !mem::replace(&mut slot.is_paused, true)
             {
                 outbox.pause(&slot.request.name, true);
+                if slot.resumed_at == Some(*outcome_count) {
+                    outbox.notice(notices::polled_signal(&slot.request.name));
+                }
             }
         }
     }
@@ -319,6 +326,7 @@ impl Operation<'_> {
                 trace.push(self.id);
             }
             if mem::take(&mut slot.is_paused) {
+                slot.resumed_at = Some(state.outcome_count);
                 state.outbox.pause(&slot.request.name, false);
             }
             return Poll::Pending;
@@ -365,6 +373,10 @@ impl Drop for Operation<'_> {
             || matches!(request.request, Some(Request::Watch(_) | Request::RaceBranch(_)))
         {
             return;
+        }
+        let is_new = self.id >= state.round_start && state.outbox.held.is_some();
+        if is_new && matches!(request.request, Some(Request::Signal(_))) {
+            state.outbox.notice(notices::polled_signal(&request.name));
         }
         let is_nested = branch != self.operations.wakes.address();
         if state.awaited.contains(&self.id) || (is_nested && self.id < state.round_start) {

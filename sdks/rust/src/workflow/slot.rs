@@ -21,6 +21,8 @@ pub(super) struct Slot {
     /// False for the requests of compensations and watches, which the SDK awaits.
     pub(super) is_in_function: bool,
     pub(super) is_paused: bool,
+    /// For a wait for a signal, the number of outcomes when the function last returned to it.
+    pub(super) resumed_at: Option<u64>,
     /// The step's unfinished attempt, if its body runs only while the function polls it.
     pub(super) attempt: Option<RunningAttempt>,
     pub(super) spawner: Option<Spawner>,

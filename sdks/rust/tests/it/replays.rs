@@ -377,3 +377,27 @@ async fn merged_channels_keep_their_order_however_often_a_step_is_polled() {
         assert!(run.result().await.unwrap());
     }
 }
+
+#[tokio::test]
+async fn a_wait_that_is_only_polled_warns() {
+    async fn once(wf: Workflow<'_>, (): ()) -> ActionResult<u32> {
+        Ok(wf.signal(ITEM).now_or_never().unwrap_or(Ok(7))?)
+    }
+    async fn repeatedly(wf: Workflow<'_>, (): ()) -> ActionResult<u32> {
+        let mut stop = pin!(wf.signal(ITEM));
+        for day in 0..3 {
+            assert!(futures::poll!(stop.as_mut()).is_pending());
+            wf.sleep(&day.to_string(), DAY).await?;
+        }
+        Ok(7)
+    }
+    assert_warns(WorkflowType::new(FLOW, once), "now_or_never").await;
+
+    let node = start(host(log()).workflow(WorkflowType::new(FLOW, repeatedly))).await;
+    let run = node.client().workflow(FLOW, "r");
+    run.start(&()).await.unwrap();
+    run.signal(ITEM, &1).await.unwrap();
+    node.advance(4 * DAY).await.unwrap();
+    let details = run.details().await.unwrap();
+    assert!(details.warnings.iter().any(|it| it.reason == "SIGNAL_NOT_AWAITED"), "{details:?}");
+}
