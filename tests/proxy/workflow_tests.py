@@ -44,6 +44,10 @@ def ask(turn, index, **fields):
     return body | {"status": status}
 
 
+def warnings(node):
+    return [it["reason"] for it in node.call("T/r/status").get("warnings", [])]
+
+
 def test_the_manuals_workflow_is_suspended_and_replayed(node, serve):
     code = re.findall(r"```python\n(.*?)```", (ROOT / "docs/http-hosts.md").read_text(), re.S)[1]
     names = {"itertools": itertools, "json": json, "urlopen": OPENER.open, "Callable": Callable}
@@ -177,6 +181,19 @@ def test_a_body_that_outlives_its_connection_is_reported_again(node, execution):
     assert ask(first, 1, name="s", report={"value": 7})["status"] == 410
     eventually(lambda: not node.call("T/r/status")["waiting"])
     assert ask(second, 0, name="s", step={})["value"] == 7
+    assert warnings(node) == ["RESULT_AFTER_ABORT"]
+
+
+def test_a_run_warns_if_it_compensates_an_attempt_that_may_still_run(node, execution):
+    turns, results = execution
+    step = {"name": "s", "step": ONCE, "has_undo": True}
+    ask(turns.get(timeout=TIMEOUT), 0, **step)
+    results.put(b"")
+    while (response := ask(turn := turns.get(timeout=TIMEOUT), 0, **step))["status"] == 410:
+        pass
+    assert warnings(node) == []
+    assert ask(turn, 1, finish={"failure": response["error"]})["undo"]["of"] == "s"
+    assert warnings(node) == ["ATTEMPT_LOST"]
 
 
 def test_a_result_counts_after_the_proxy_has_closed_its_turn(node, execution):

@@ -66,6 +66,7 @@ impl JsonProxy {
     pub(crate) fn new(
         settings: &Settings,
         callback_url: Option<&HttpUrl>,
+        is_child: bool,
         listen: SocketAddr,
     ) -> Result<Self, Error> {
         let Settings { endpoint: url, secret, endpoint_ca, .. } = settings;
@@ -83,7 +84,8 @@ impl JsonProxy {
             discoveries: Discoveries::new(Arc::clone(&endpoint)).into(),
             endpoint,
             limit: Semaphore::new(settings.concurrency.get().into()).into(),
-            callbacks: Callbacks::new(&callback_url.unwrap_or(&own_url).to_string()).into(),
+            callbacks: Callbacks::new(&callback_url.unwrap_or(&own_url).to_string(), !is_child)
+                .into(),
             hosting: Hosting::new(settings).into(),
             registered: Mutex::default(),
         })

@@ -74,6 +74,8 @@ pub enum Dialect {
     Json {
         /// The URL at which the endpoint reaches the proxy, if that is not the listen address.
         callback_url: Option<HttpUrl>,
+        /// True if the endpoint is a child process, which ends with the proxy.
+        is_child: bool,
     },
     /// Spawn's protocol.
     Spawn(spawn::Options),
@@ -127,8 +129,9 @@ impl Proxy {
         let (listener, address) = bind(settings.listen).await?;
         tracing::info!("the proxy for {} listens on {address}", settings.endpoint);
         Ok(match &settings.dialect {
-            Dialect::Json { callback_url } => {
-                let dialect = json::JsonProxy::new(settings, callback_url.as_ref(), address)?;
+            Dialect::Json { callback_url, is_child } => {
+                let dialect =
+                    json::JsonProxy::new(settings, callback_url.as_ref(), *is_child, address)?;
                 Self::run(dialect, listener, health, address, settings.check_interval)
             }
             Dialect::Spawn(options) => {

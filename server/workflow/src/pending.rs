@@ -105,6 +105,9 @@ pub struct Pending {
     pub(crate) stop: Option<Stop>,
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) single_attempt: bool,
+    /// True if the latest attempt can outlive its host.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) is_remote: bool,
     /// The number of interrupted attempts that the retry policy does not count.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) uncounted: u32,

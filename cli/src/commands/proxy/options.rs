@@ -116,7 +116,10 @@ impl ProxyOptions {
                 .map_err(invalid)?
                 .unwrap_or(DRAIN_TIMEOUT_DEFAULT),
             check_interval: self.discovery_interval,
-            dialect: Dialect::Json { callback_url: self.callback_url.clone() },
+            dialect: Dialect::Json {
+                callback_url: self.callback_url.clone(),
+                is_child: !command.is_empty(),
+            },
         };
         if !self.spawn {
             let secret = variable("CALLBOARD_ENDPOINT_SECRET").map(|text| Secret::parse(&text));

@@ -61,6 +61,8 @@ struct State {
 
 struct Attempt {
     raw: RunningAttempt,
+    /// True if the attempt was taken for lost, which has probably aborted its body.
+    is_resumed: bool,
     /// Each request of the body also counts as a change.
     phase: watch::Sender<Phase>,
 }
@@ -82,7 +84,8 @@ impl Attempts {
         raw: RunningAttempt,
         requests: Requests,
     ) {
-        let attempt = Arc::new(Attempt { raw, phase: watch::Sender::new(Phase::Started) });
+        let phase = watch::Sender::new(Phase::Started);
+        let attempt = Arc::new(Attempt { raw, is_resumed: false, phase });
         self.0.send_modify(|state| {
             state.unreported.insert(name.clone(), Arc::clone(&attempt));
             state.running.insert((name.clone(), number), Arc::clone(&attempt));
@@ -121,7 +124,7 @@ impl Attempts {
                 matching.max_by_key(|(key, _)| key.1).filter(|(_, it)| it.is_lost())
             {
                 let phase = watch::Sender::new(Phase::Reported);
-                *attempt = Arc::new(Attempt { raw: attempt.raw.resume(), phase });
+                *attempt = Arc::new(Attempt { raw: attempt.raw.resume(), is_resumed: true, phase });
                 resumed = Some(Arc::clone(attempt));
             }
         });
@@ -166,7 +169,7 @@ impl Attempts {
         let state = self.0.borrow();
         let attempts = state.running.iter().filter(|(key, _)| key.0 == name);
         if let Some((_, latest)) = attempts.max_by_key(|(key, _)| key.1) {
-            latest.raw.end(report);
+            latest.raw.end(proto::StepReport { after_abort: latest.is_resumed, ..report });
         }
     }
 
@@ -182,7 +185,9 @@ impl Attempts {
             attempt.raw.set_checkpoint(checkpoint.into()).map_err(|it| it.message().to_owned())?;
         }
         if let Some(report) = update.report {
-            attempt.raw.end(report.try_into()?);
+            // The endpoint can notice the end of the turn's connection first.
+            let after_abort = attempt.is_resumed || *attempt.phase.borrow() != Phase::Reported;
+            attempt.raw.end(proto::StepReport { after_abort, ..report.try_into()? });
         }
         Ok(true)
     }

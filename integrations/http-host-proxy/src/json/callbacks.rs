@@ -76,6 +76,8 @@ pub(super) struct CallResult {
 /// The running turns, by token. The host's credits bound their number.
 pub(super) struct Callbacks {
     base_url: String,
+    /// True if the endpoint can outlive the proxy.
+    is_remote: bool,
     turns: Mutex<HashMap<u128, Arc<RunningTurn>>>,
     late: Arc<LateCallbacks>,
 }
@@ -101,9 +103,10 @@ pub(super) struct Grant {
 }
 
 impl Callbacks {
-    pub(super) fn new(base_url: &str) -> Self {
+    pub(super) fn new(base_url: &str, is_remote: bool) -> Self {
         Self {
             base_url: base_url.trim_end_matches('/').to_owned(),
+            is_remote,
             turns: Mutex::default(),
             late: Arc::default(),
         }
@@ -111,7 +114,8 @@ impl Callbacks {
 
     pub(super) fn grant(self: &Arc<Self>, exchange: Exchange, names: Arc<Names>) -> Grant {
         let (pending, next_index, calls) = Default::default();
-        let execution = exchange.handle.turn().execution.is_some().then(Execution::new);
+        let execution =
+            exchange.handle.turn().execution.is_some().then(|| Execution::new(self.is_remote));
         let turn = Arc::new(RunningTurn { exchange, execution, names, pending, next_index, calls });
         let token = rand::random();
         if let Some(execution) = &turn.execution {

@@ -31,6 +31,8 @@ pub(super) struct Execution {
     pub(super) attempts: Arc<Attempts>,
     /// Cancelled when the endpoint's requests must get status 410.
     pub(super) ended: CancellationToken,
+    /// True if the endpoint can outlive the proxy.
+    is_remote: bool,
     idle: IdleChecks,
     sent: Mutex<Sent>,
 }
@@ -51,10 +53,11 @@ struct Sent {
 }
 
 impl Execution {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(is_remote: bool) -> Self {
         let requests = Requests::default();
         let (attempts, ended, sent) = Default::default();
-        Self { idle: IdleChecks::new(requests.clone()), requests, attempts, ended, sent }
+        let idle = IdleChecks::new(requests.clone());
+        Self { requests, attempts, ended, is_remote, idle, sent }
     }
 
     /// Returns true once the node has allowed the turn to end.
@@ -131,6 +134,7 @@ impl Execution {
             }
             Some(Request::Step(step)) => {
                 step.sends_updates = turn.supports_updates();
+                step.is_remote = self.is_remote;
                 self.sent
                     .lock()
                     .policies

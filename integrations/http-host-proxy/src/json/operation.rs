@@ -286,7 +286,12 @@ impl TryFrom<StepReport> for proto::StepReport {
         let outcome = if let Some(error) = from.error {
             let (error, stack_trace) = with_stack_trace(error)?;
             let error_class = from.error_class.unwrap_or_default();
-            return Ok(Self { outcome: Some(Outcome::Error(error)), stack_trace, error_class });
+            return Ok(Self {
+                outcome: Some(Outcome::Error(error)),
+                stack_trace,
+                error_class,
+                after_abort: false,
+            });
         } else if let Some(cause) = from.invalid_result {
             Some(Outcome::InvalidResult(cause))
         } else if from.unfinished == Some(true) || from.running == Some(true) {

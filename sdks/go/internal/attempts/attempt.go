@@ -39,7 +39,6 @@ type Attempt struct {
 
 	mu          sync.Mutex
 	report      *hostv1.StepReport
-	afterDrain  bool            // the registry was closed before the body ended
 	checkpoint  *typev1.Payload // nil once it is confirmed
 	stored      chan struct{}   // closed by that confirmation
 	confirmedAt time.Time
@@ -78,17 +77,16 @@ func (a *Attempt) SetCheckpoint(checkpoint *typev1.Payload) {
 
 // End records the outcome of the body. After a failure, it first waits until the next attempt would get the checkpoint.
 func (a *Attempt) End(report *hostv1.StepReport) {
-	afterDrain := a.registry.IsClosed()
-	// An error that the host's shutdown has caused must not fail the step.
-	if e := report.GetError(); e.GetCrashed() && a.Context.Err() != nil || e != nil && afterDrain {
+	if report.GetError().GetCrashed() && a.Context.Err() != nil {
 		report = new(hostv1.StepReport)
 	}
+	report.AfterAbort = a.registry.IsClosed()
 	if a.listed != nil && report.GetValue() == nil {
 		a.flushCheckpoint()
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.report, a.afterDrain = report, afterDrain
+	a.report = report
 }
 
 // FlushCheckpoints sends the unconfirmed checkpoints of attempts from [Registry.Close], and waits for their confirmation.
@@ -158,7 +156,7 @@ func (a *Attempt) hasEnded() bool {
 func (a *Attempt) update() {
 	update := proto.CloneOf(a.identity)
 	a.mu.Lock()
-	update.Checkpoint, update.Report, update.AfterDrain = a.checkpoint, a.report, a.afterDrain
+	update.Checkpoint, update.Report = a.checkpoint, a.report
 	a.mu.Unlock()
 	result := a.registry.Exchange(a.listed, update)
 	a.mu.Lock()

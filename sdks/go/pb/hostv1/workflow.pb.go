@@ -720,7 +720,9 @@ type StepOperation struct {
 	Nonce string `protobuf:"bytes,9,opt,name=nonce,proto3" json:"nonce,omitempty"`
 	// "SHAPE:VALUES", with a digest of the variables that the step's code captures, and one of their values. A replay gets a
 	// warning if only the values differ.
-	Captured      string `protobuf:"bytes,10,opt,name=captured,proto3" json:"captured,omitempty"`
+	Captured string `protobuf:"bytes,10,opt,name=captured,proto3" json:"captured,omitempty"`
+	// True if the body runs in a process that can outlive the host, such as an endpoint that its proxy has not started.
+	IsRemote      bool `protobuf:"varint,11,opt,name=is_remote,json=isRemote,proto3" json:"is_remote,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -825,6 +827,13 @@ func (x *StepOperation) GetCaptured() string {
 	return ""
 }
 
+func (x *StepOperation) GetIsRemote() bool {
+	if x != nil {
+		return x.IsRemote
+	}
+	return false
+}
+
 // The outcome of one attempt of a step. No field is set if the attempt was stopped and did not end in time.
 type StepReport struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -839,7 +848,10 @@ type StepReport struct {
 	// The stack trace of an uncaught exception.
 	StackTrace string `protobuf:"bytes,4,opt,name=stack_trace,json=stackTrace,proto3" json:"stack_trace,omitempty"`
 	// What the SDK needs to raise the error again with its own class and fields, in at most 16 KiB. Callers never see it.
-	ErrorClass    string `protobuf:"bytes,5,opt,name=error_class,json=errorClass,proto3" json:"error_class,omitempty"`
+	ErrorClass string `protobuf:"bytes,5,opt,name=error_class,json=errorClass,proto3" json:"error_class,omitempty"`
+	// True if the host has aborted the body on its own: its drain has ended, or a proxy has lost the turn's connection. The
+	// abort may have caused the outcome.
+	AfterAbort    bool `protobuf:"varint,6,opt,name=after_abort,json=afterAbort,proto3" json:"after_abort,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -922,6 +934,13 @@ func (x *StepReport) GetErrorClass() string {
 	return ""
 }
 
+func (x *StepReport) GetAfterAbort() bool {
+	if x != nil {
+		return x.AfterAbort
+	}
+	return false
+}
+
 type isStepReport_Outcome interface {
 	isStepReport_Outcome()
 }
@@ -976,9 +995,7 @@ type StepUpdate struct {
 	Missed bool `protobuf:"varint,11,opt,name=missed,proto3" json:"missed,omitempty"`
 	// The StepOperation.nonce of a request whose body the host has not started, and never will, because the turn has
 	// ended. If it is set, only id, run, token and name are read.
-	Unstarted string `protobuf:"bytes,12,opt,name=unstarted,proto3" json:"unstarted,omitempty"`
-	// True if the end of the host's drain has aborted the body before it ended. The abort may have caused its report.
-	AfterDrain    bool `protobuf:"varint,13,opt,name=after_drain,json=afterDrain,proto3" json:"after_drain,omitempty"`
+	Unstarted     string `protobuf:"bytes,12,opt,name=unstarted,proto3" json:"unstarted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1095,13 +1112,6 @@ func (x *StepUpdate) GetUnstarted() string {
 		return x.Unstarted
 	}
 	return ""
-}
-
-func (x *StepUpdate) GetAfterDrain() bool {
-	if x != nil {
-		return x.AfterDrain
-	}
-	return false
 }
 
 // The answer to a StepUpdate.
@@ -2061,7 +2071,7 @@ const file_callboard_host_v1_workflow_proto_rawDesc = "" +
 	"\x06reason\x18\x01 \x01(\t\x12\x0f\n" +
 	"\amessage\x18\x02 \x01(\t\x12\x0e\n" +
 	"\x06blocks\x18\x03 \x01(\b\"\x0f\n" +
-	"\rWorkflowEmpty\"\xbc\x02\n" +
+	"\rWorkflowEmpty\"\xcf\x02\n" +
 	"\rStepOperation\x12-\n" +
 	"\x05retry\x18\x01 \x01(\v2\x1e.callboard.type.v1.RetryPolicy\x12\x12\n" +
 	"\n" +
@@ -2074,15 +2084,17 @@ const file_callboard_host_v1_workflow_proto_rawDesc = "" +
 	"\fmay_be_eager\x18\b \x01(\b\x12\r\n" +
 	"\x05nonce\x18\t \x01(\t\x12\x10\n" +
 	"\bcaptured\x18\n" +
-	" \x01(\t\"\xb7\x01\n" +
+	" \x01(\t\x12\x11\n" +
+	"\tis_remote\x18\v \x01(\b\"\xcc\x01\n" +
 	"\n" +
 	"StepReport\x12+\n" +
 	"\x05value\x18\x01 \x01(\v2\x1a.callboard.type.v1.PayloadH\x00\x12-\n" +
 	"\x05error\x18\x02 \x01(\v2\x1c.callboard.type.v1.CallErrorH\x00\x12\x18\n" +
 	"\x0einvalid_result\x18\x03 \x01(\tH\x00\x12\x13\n" +
 	"\vstack_trace\x18\x04 \x01(\t\x12\x13\n" +
-	"\verror_class\x18\x05 \x01(\tB\t\n" +
-	"\aoutcome\"\xf9\x02\n" +
+	"\verror_class\x18\x05 \x01(\t\x12\x13\n" +
+	"\vafter_abort\x18\x06 \x01(\bB\t\n" +
+	"\aoutcome\"\xe4\x02\n" +
 	"\n" +
 	"StepUpdate\x12\n" +
 	"\n" +
@@ -2099,8 +2111,7 @@ const file_callboard_host_v1_workflow_proto_rawDesc = "" +
 	"\x05write\x18\n" +
 	" \x01(\v2 .callboard.host.v1.CallOperation\x12\x0e\n" +
 	"\x06missed\x18\v \x01(\b\x12\x11\n" +
-	"\tunstarted\x18\f \x01(\t\x12\x13\n" +
-	"\vafter_drain\x18\r \x01(\b\"\x92\x01\n" +
+	"\tunstarted\x18\f \x01(\t\"\x92\x01\n" +
 	"\x10StepUpdateResult\x12\n" +
 	"\n" +
 	"\x02id\x18\x01 \x01(\x04\x12+\n" +

@@ -200,12 +200,10 @@ class HostedAttempt:
 
     async def _run(self, traced: Turn) -> pb.StepReport:
         report = await self._step.run(self._update.run, traced)
-        self._update.after_drain = self._attempts.is_closed
+        report.after_abort = self._attempts.is_closed
         if report.HasField("error"):
             await self.flush_checkpoint()
         was_aborted = self.aborted_at < math.inf and report.error.crashed
-        # An error that the host's shutdown has caused must not fail the step.
-        was_aborted |= self._update.after_drain and report.HasField("error")
         self._update.report.SetInParent()
         if not was_aborted:
             self._update.report.CopyFrom(report)

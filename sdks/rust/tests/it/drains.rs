@@ -34,4 +34,6 @@ async fn an_uninterruptible_step_reports_its_result_after_the_drain_timeout() {
     started.notified().await;
     node.deploy(host()).await.unwrap();
     assert_eq!(run.result().await.unwrap(), 7);
+    let warnings = run.details().await.unwrap().warnings;
+    assert_eq!(warnings.iter().map(|it| &*it.reason).collect::<Vec<_>>(), ["RESULT_AFTER_ABORT"]);
 }

@@ -111,7 +111,6 @@ export class AttemptRegistry implements AttemptReporter {
       retry: step.settings.retry,
       checkpoint,
       report: attempt.endedByAbort ? NO_REPORT : report,
-      afterDrain: attempt.afterDrain,
     });
     if (error === undefined) {
       entry.reachedAt = this.#now;

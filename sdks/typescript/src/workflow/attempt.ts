@@ -38,7 +38,7 @@ export interface AttemptReporter {
 }
 
 export const EMPTY = { $typeName: "callboard.host.v1.WorkflowEmpty" } as const;
-export const NO_REPORT: StepReport = { $typeName: "callboard.host.v1.StepReport", outcome: { case: undefined }, stackTrace: "", errorClass: "" };
+export const NO_REPORT: StepReport = { $typeName: "callboard.host.v1.StepReport", outcome: { case: undefined }, stackTrace: "", errorClass: "", afterAbort: false };
 const KEY_LENGTH = 32;
 const WATCH_AFTER_MS = 100;
 const CHECKPOINT_BYTES_MAX = 16 * 1_024;
@@ -59,14 +59,13 @@ export class Attempt implements StepContext {
   /** When the body was aborted, by the monotonic clock. */
   abortedAt: number | undefined;
   endedByAbort = false;
-  /** True if the end of a drain has aborted the body before it ended. */
-  afterDrain = false;
   unsavedCheckpoint: Payload | undefined;
   readonly execution: WorkflowExecution;
   readonly step: Step;
   readonly #span: TurnSpan | undefined;
   readonly #checkpoint: Payload | undefined;
   #isDetached = false;
+  #afterDrain = false;
   #key: string | undefined;
   #controller: AbortController | undefined;
   #timer: NodeJS.Timeout | undefined;
@@ -193,7 +192,7 @@ export class Attempt implements StepContext {
   }
 
   abortAfterDrain(): void {
-    this.afterDrain ||= this.report === undefined;
+    this.#afterDrain = true;
     this.abort();
   }
 
@@ -248,7 +247,7 @@ export class Attempt implements StepContext {
   #end(outcome: StepReport["outcome"], trace = "", errorClass = ""): void {
     clearTimeout(this.#timer);
     this.#writers?.fail(this.#endedError());
-    this.report = { $typeName: "callboard.host.v1.StepReport", outcome, stackTrace: trace, errorClass };
+    this.report = { $typeName: "callboard.host.v1.StepReport", outcome, stackTrace: trace, errorClass, afterAbort: this.#afterDrain };
     this.isReported = this.onReport !== undefined;
     this.onReport?.(this.report);
     if (this.#isDetached) {

@@ -87,7 +87,7 @@ export function runStep(execution: WorkflowExecution, step: Step, resolve: (valu
     first.isReported = first.report !== undefined;
     // A spread that adds a property is slow.
     const { $typeName, retry, timeoutMs, captured } = settings;
-    const value = { $typeName, retry, timeoutMs, arguments: settings.arguments, captured, sendsUpdates, mayBeEager, nonce, started: true, report: first.report };
+    const value = { $typeName, retry, timeoutMs, arguments: settings.arguments, captured, isRemote: false, sendsUpdates, mayBeEager, nonce, started: true, report: first.report };
     execution.request(step, { case: "step", value }, follow, fail);
   };
   const immediate = first.report === undefined ? setImmediate(announce) : undefined;

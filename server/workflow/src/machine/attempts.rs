@@ -193,7 +193,16 @@ impl Attempts {
         if attempt.grace_ms == Some(0) {
             reports::warn_of_overdue_result(cx, state, at, &report);
         }
-        let report = if attempt.grace_ms.is_some() { reports::after_stop(report) } else { report };
+        let report = match attempt.grace_ms {
+            Some(_) => reports::after_stop(report),
+            None if report.after_abort => match reports::after_abort(cx, state, at, report) {
+                StepReport { outcome: None, .. } => {
+                    return state.waiting.lose_attempt(cx, at, false);
+                }
+                report => report,
+            },
+            None => report,
+        };
         reports::apply(cx, &mut state.waiting, at, report, attempt.retry.as_ref());
     }
 }

@@ -79,6 +79,14 @@ pub(super) fn summarise(cx: &mut Context<'_>, state: &mut RunState) {
     state.failing = state.waiting.iter().any(Pending::is_failing);
     state.returned_permits.release_unused(cx, (&state.token, &state.waiting), &state.stragglers);
     state.stragglers.prune(&state.token, &state.waiting, !state.returned_permits.is_empty());
+    let has_compensated = state.compensated && state.failed_from.is_some();
+    if let Some(name) = state.stragglers.unobserved().filter(|_| has_compensated) {
+        let text = format!(
+            "the proxy has not reported the end of an attempt of the step {name:?}. If the endpoint kept running it, it may \
+             have taken effect after its undo, so check that effect"
+        );
+        warn(cx, state, "ATTEMPT_LOST", text);
+    }
 }
 
 /// Adds a warning, unless the run has one with this reason.

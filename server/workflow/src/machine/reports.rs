@@ -28,14 +28,17 @@ pub(super) fn after_stop(report: StepReport) -> StepReport {
     }
 }
 
-/// A body that a drain has aborted may have returned before its work was done. Repeating it is cheap if it has a checkpoint,
+/// A body that its host has aborted may have returned before its work was done. Repeating it is cheap if it has a checkpoint,
 /// and a compensation must be safe to repeat. Any other body may have ignored the abort, and completed its effect.
-pub(super) fn after_drain(
+pub(super) fn after_abort(
     cx: &mut Context<'_>,
     state: &mut RunState,
     at: usize,
     report: StepReport,
 ) -> StepReport {
+    if !report.after_abort {
+        return report;
+    }
     let pending = &state.waiting.0[at];
     if pending.stop.is_some() || !matches!(report.outcome, Some(step_report::Outcome::Value(_))) {
         return after_stop(report);
@@ -44,11 +47,12 @@ pub(super) fn after_drain(
         return StepReport::default();
     }
     let text = format!(
-        "the step {:?} has returned a result after the end of its host's drain had aborted it, and the run uses that result. If \
-         its code catches the abort, it must raise an error instead; otherwise, increase the host's drain timeout",
+        "the step {:?} has returned a result after a drain or a closed HTTP connection had aborted it, and the run uses that \
+         result. If its code catches the abort, it must raise an error instead; otherwise, increase the timeout of the drain \
+         or the connection",
         pending.name
     );
-    warn(cx, state, "RESULT_AFTER_DRAIN", text);
+    warn(cx, state, "RESULT_AFTER_ABORT", text);
     report
 }
 

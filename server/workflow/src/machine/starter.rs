@@ -168,6 +168,7 @@ fn count_attempt(
     pending.attempts += 1;
     pending.single_attempt = attempts_max == 1;
     pending.execution = if step.sends_updates { execution } else { 0 };
+    pending.is_remote = step.is_remote && step.sends_updates;
     pending.nonce.clone_from(&step.nonce);
     pending.disconnect = None;
     pending.is_host_draining = false;
@@ -202,6 +203,7 @@ fn take_over(
             // A refused checkpoint leaves a warning.
             let _ = store_checkpoint(cx, state, at, &mut update);
             if let Some(report) = update.report {
+                let report = reports::after_abort(cx, state, at, report);
                 reports::apply(cx, &mut state.waiting, at, report, step.retry.as_ref());
             }
         }

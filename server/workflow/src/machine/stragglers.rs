@@ -30,6 +30,8 @@ pub(super) struct Straggler {
     since: i64,
     /// True if the step has a compensation.
     pub(super) undo: bool,
+    /// True if the attempt can outlive its host.
+    is_remote: bool,
     /// Until when compensations wait.
     pub(super) undo_at: Option<i64>,
     /// When the attempt is lost without a further update. `None` once the node no longer waits for it.
@@ -52,6 +54,7 @@ impl Straggler {
             attempt: pending.attempts,
             since: pending.attempt_since(),
             undo: pending.undo,
+            is_remote: pending.is_remote,
             until: cx.now.after(pending.timeout_ms.max(limits::STEP_OVERRUN_WAIT_MIN_MS)),
             ..Self::default()
         }
@@ -127,6 +130,11 @@ impl Stragglers {
 
     pub(super) fn delays_undo(&self) -> bool {
         self.0.iter().any(|it| it.undo_at.is_some())
+    }
+
+    /// Returns a step with a compensation, whose attempt may still run although no host reports it.
+    pub(super) fn unobserved(&self) -> Option<&str> {
+        self.0.iter().find(|it| it.undo && it.is_remote && it.lost_at.is_none()).map(|it| &*it.name)
     }
 
     pub(super) fn holds(&self, permit: &Waiter) -> bool {

@@ -94,8 +94,8 @@ pub(super) fn apply(
         (pending.execution, pending.attempts) == (update.execution, update.attempt)
     });
     let error = latest.and_then(|at| store_checkpoint(cx, state, at, &mut update).err());
-    if let Some(at) = latest.filter(|_| update.after_drain) {
-        update.report = update.report.map(|it| reports::after_drain(cx, state, at, it));
+    if let Some(at) = latest {
+        update.report = update.report.map(|it| reports::after_abort(cx, state, at, it));
     }
     let answer = if state.stragglers.contains(&update) {
         on_straggler(cx, state, latest, update)

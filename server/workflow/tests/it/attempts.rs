@@ -28,15 +28,17 @@ fn update(flow: &mut Fixture, result: Option<&str>) -> (StepUpdateResult, Respon
     update_with(flow, result, StepUpdate::default())
 }
 
+fn report_of(result: &str, after_abort: bool) -> StepReport {
+    let Request::Report(report) = report(result) else { unreachable!("it is a report") };
+    StepReport { after_abort, ..report }
+}
+
 fn update_with(
     flow: &mut Fixture,
     result: Option<&str>,
     fields: StepUpdate,
 ) -> (StepUpdateResult, Responses) {
-    let report = result.map(|text| match report(text) {
-        Request::Report(report) => report,
-        other => panic!("unexpected request {other:?}"),
-    });
+    let report = result.map(|text| report_of(text, false)).or(fields.report.clone());
     let token = flow.run.state().token.clone();
     let update = StepUpdate { token, execution: 1, name: "a".into(), attempt: 1, report, ..fields };
     let mut answer = StepUpdateResult::default();
@@ -81,14 +83,15 @@ fn a_result_after_a_drain_is_dropped_if_the_step_can_resume_and_otherwise_warns(
     {
         let mut flow = detached(step(attempts_max, 0));
         let checkpoint = has_checkpoint.then(|| Value::json(&7).0);
-        let fields = StepUpdate { checkpoint, after_drain: true, ..Default::default() };
-        let (answer, mut responses) = update_with(&mut flow, Some("partial"), fields);
+        let report = Some(report_of("partial", true));
+        let fields = StepUpdate { checkpoint, report, ..Default::default() };
+        let (answer, mut responses) = update_with(&mut flow, None, fields);
         assert!(answer.done);
         responses.extend(pass(&mut flow, 2));
         let warnings: Vec<_> = flow.run.state().warnings.iter().map(|it| &it.reason).collect();
         if is_used {
             assert_eq!(responses, [value("a", "partial")]);
-            assert_eq!(warnings, ["RESULT_AFTER_DRAIN"]);
+            assert_eq!(warnings, ["RESULT_AFTER_ABORT"]);
         } else {
             let [(_, Some(Response::Attempt(next)))] = &responses[..] else {
                 panic!("{responses:?}")
@@ -97,6 +100,18 @@ fn a_result_after_a_drain_is_dropped_if_the_step_can_resume_and_otherwise_warns(
             assert!(warnings.is_empty());
         }
     }
+}
+
+#[test]
+fn a_result_after_an_abort_is_also_dropped_in_its_turn() {
+    let mut flow = Fixture::start();
+    flow.request("a", step(3, 0));
+    let checkpoint = Some(Value::json(&7).0);
+    update_with(&mut flow, None, StepUpdate { checkpoint, ..Default::default() });
+    let mut responses = flow.request("a", Request::Report(report_of("partial", true)));
+    responses.extend(pass(&mut flow, 2));
+    let [(_, Some(Response::Attempt(next)))] = &responses[..] else { panic!("{responses:?}") };
+    assert_eq!(next.checkpoint, Some(Value::json(&7).0));
 }
 
 #[test]

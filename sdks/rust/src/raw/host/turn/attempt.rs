@@ -50,8 +50,6 @@ struct Progress {
     checkpoint_count: u64,
     report: Option<StepReport>,
     is_detached: bool,
-    /// True if the end of a drain has aborted the body before it ended.
-    after_drain: bool,
 }
 
 /// Identifies an execution after its turn has ended, without holding the turn's data.
@@ -189,7 +187,7 @@ impl RunningAttempt {
         self.0.turn.fit_report(&mut report);
         let updates = &self.0.turn.0.run.link.updates;
         let is_shutdown = updates.aborting.is_cancelled();
-        let after_drain = updates.drain_timed_out.is_cancelled() && self.is_stopped();
+        report.after_abort |= updates.drain_timed_out.is_cancelled() && self.is_stopped();
         if let Some(Outcome::Error(error)) = &report.outcome
             && (is_shutdown || error.crashed && self.is_stopped())
         {
@@ -198,7 +196,6 @@ impl RunningAttempt {
         self.0.progress.send_modify(|progress| {
             if progress.report.is_none() {
                 progress.report = Some(report);
-                progress.after_drain = after_drain;
             }
         });
         if self.0.turn.is_cancelled() || self.0.progress.borrow().is_detached {
@@ -325,7 +322,6 @@ impl RunningAttempt {
             let update = StepUpdate {
                 checkpoint: progress.checkpoint.clone(),
                 report: progress.report.clone(),
-                after_drain: progress.after_drain,
                 ..self.0.identity.clone()
             };
             (update, progress.checkpoint_count)

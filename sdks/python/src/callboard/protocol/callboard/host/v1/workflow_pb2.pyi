@@ -254,6 +254,7 @@ class StepOperation(_message.Message):
     MAY_BE_EAGER_FIELD_NUMBER: _typing.Literal[8]
     NONCE_FIELD_NUMBER: _typing.Literal[9]
     CAPTURED_FIELD_NUMBER: _typing.Literal[10]
+    IS_REMOTE_FIELD_NUMBER: _typing.Literal[11]
     @_builtins.property
     def retry(self) -> _callboard_type_v1_type_pb2.RetryPolicy:
         """The retry policy for uncaught exceptions, retryable errors, timeouts and lost hosts."""
@@ -290,6 +291,8 @@ class StepOperation(_message.Message):
     """"SHAPE:VALUES", with a digest of the variables that the step's code captures, and one of their values. A replay gets a
     warning if only the values differ.
     """
+    is_remote: _builtins.bool
+    """True if the body runs in a process that can outlive the host, such as an endpoint that its proxy has not started."""
     def __init__(
         self,
         *,
@@ -303,6 +306,7 @@ class StepOperation(_message.Message):
         may_be_eager: _builtins.bool | None = ...,
         nonce: _builtins.str | None = ...,
         captured: _builtins.str | None = ...,
+        is_remote: _builtins.bool | None = ...,
     ) -> None: ...
     def HasField(self, field_name: _typing.Literal["retry", "limit", "report", "arguments"]) -> _builtins.bool: ...
 
@@ -315,6 +319,7 @@ class StepReport(_message.Message):
     INVALID_RESULT_FIELD_NUMBER: _typing.Literal[3]
     STACK_TRACE_FIELD_NUMBER: _typing.Literal[4]
     ERROR_CLASS_FIELD_NUMBER: _typing.Literal[5]
+    AFTER_ABORT_FIELD_NUMBER: _typing.Literal[6]
     @_builtins.property
     def value(self) -> _callboard_type_v1_type_pb2.Payload:
         """The step's result. A Payload without content type is "no value"."""
@@ -329,6 +334,10 @@ class StepReport(_message.Message):
     """The stack trace of an uncaught exception."""
     error_class: _builtins.str
     """What the SDK needs to raise the error again with its own class and fields, in at most 16 KiB. Callers never see it."""
+    after_abort: _builtins.bool
+    """True if the host has aborted the body on its own: its drain has ended, or a proxy has lost the turn's connection. The
+    abort may have caused the outcome.
+    """
     def __init__(
         self,
         *,
@@ -337,6 +346,7 @@ class StepReport(_message.Message):
         invalid_result: _builtins.str | None = ...,
         stack_trace: _builtins.str | None = ...,
         error_class: _builtins.str | None = ...,
+        after_abort: _builtins.bool | None = ...,
     ) -> None: ...
     def HasField(self, field_name: _typing.Literal["value", "error", "invalid_result", "outcome"]) -> _builtins.bool: ...
     def WhichOneof(self, oneof_group: _typing.Literal["outcome"]) -> _typing.Literal["value", "error", "invalid_result"] | None: ...
@@ -359,7 +369,6 @@ class StepUpdate(_message.Message):
     WRITE_FIELD_NUMBER: _typing.Literal[10]
     MISSED_FIELD_NUMBER: _typing.Literal[11]
     UNSTARTED_FIELD_NUMBER: _typing.Literal[12]
-    AFTER_DRAIN_FIELD_NUMBER: _typing.Literal[13]
     id: _builtins.int
     """A number that the StepUpdateResult repeats."""
     @_builtins.property
@@ -398,8 +407,6 @@ class StepUpdate(_message.Message):
     """The StepOperation.nonce of a request whose body the host has not started, and never will, because the turn has
     ended. If it is set, only id, run, token and name are read.
     """
-    after_drain: _builtins.bool
-    """True if the end of the host's drain has aborted the body before it ended. The abort may have caused its report."""
     def __init__(
         self,
         *,
@@ -415,7 +422,6 @@ class StepUpdate(_message.Message):
         write: CallOperation | None = ...,
         missed: _builtins.bool | None = ...,
         unstarted: _builtins.str | None = ...,
-        after_drain: _builtins.bool | None = ...,
     ) -> None: ...
     def HasField(self, field_name: _typing.Literal["run", "retry", "checkpoint", "report", "write"]) -> _builtins.bool: ...
 

@@ -37,7 +37,6 @@ final class RunningAttempt {
   private final AtomicReference<Payload> checkpoint = new AtomicReference<>();
   private CompletableFuture<Void> flushed = CompletableFuture.completedFuture(null);
   private Runnable cancelTimer;
-  private boolean endedAfterDrain;
   private long confirmedAt = System.nanoTime();
   /** The outcome of the body, or null while it runs. */
   private StepReport outcome;
@@ -129,7 +128,7 @@ final class RunningAttempt {
     Payload sent = checkpoint.get();
     Optional.ofNullable(sent).ifPresent(update::setCheckpoint);
     Optional.ofNullable(published).ifPresent(update::setReport);
-    registry.exchange(update.setAfterDrain(endedAfterDrain), result -> {
+    registry.exchange(update, result -> {
       if (!result.hasError()) {
         confirmedAt = System.nanoTime();
         if (checkpoint.compareAndSet(sent, null)) {
@@ -180,9 +179,7 @@ final class RunningAttempt {
   }
 
   private void onBodyEnded(StepReport report) {
-    endedAfterDrain = registry.isClosed();
-    // An error that the host's shutdown has caused must not fail the step.
-    outcome = endedAfterDrain && report.hasError() ? STOPPED : report;
+    outcome = registry.isClosed() ? report.toBuilder().setAfterAbort(true).build() : report;
     if (report.hasValue() || checkpoint.get() == null || !requests.hasUpdates()) {
       publish();
     } else {
