@@ -77,7 +77,9 @@ pub(super) fn advice_for(reason: &str) -> Option<&'static str> {
         }
         "INVALID_CURSOR" => "run the query again without --cursor",
         "INIT_FAILED" => "the actor's init action failed; check the host's log",
-        "TURN_CRASHED_HOST" => "the action crashes or blocks its host; check the host's log",
+        "TURN_CRASHED_HOST" => {
+            "the host has crashed, stopped or been blocked while it ran this code; check the host's log"
+        }
         _ => return None,
     })
 }

@@ -9,7 +9,7 @@ use super::{
     history::History,
     host::HostLink,
     lifecycle,
-    matching::explain_fork,
+    matching::explain,
     own_permits, permits,
     request::{END_LABEL, code_changed, describe},
 };
@@ -41,7 +41,7 @@ impl Divergence {
         let first = self.0.clone().filter(|first| first.recorded == recorded.0);
         let requested = (new.map(describe).or_else(|| history.first_awaited()))
             .unwrap_or_else(|| (String::new(), END_LABEL.to_owned()));
-        first.or_else(|| Some(explain_fork(history, code_changed(recorded, requested))))
+        first.or_else(|| Some(explain(history, code_changed(recorded, requested))))
     }
 
     /// Tries to get the function past a problem. Returns the end of the execution if nothing is left to try.

@@ -29,7 +29,7 @@ pub(super) fn check(
         matches!(&request.request, Some(Request::Signal(wait)) if wait.timeout_ms.is_none());
     if known.kind != kind || known.target != target && !matches!(kind, Kind::Race | Kind::Limit) {
         let recorded = (name.clone(), label(known.kind, name, &known.target));
-        return Err(explain_fork(history, code_changed(recorded, describe(request))));
+        return Err(explain(history, code_changed(recorded, describe(request))));
     }
     // A deploy may add the arguments or remove them.
     let arguments = request::arguments(request);
@@ -43,7 +43,7 @@ pub(super) fn check(
         }
         blocked.recorded.clone_from(name);
         blocked.requested.clone_from(name);
-        return Err(explain_fork(history, blocked));
+        return Err(explain(history, blocked));
     }
     super::captured::check(cx, state, request, &known.captured);
     if request.has_undo && known.lacks_undo {
@@ -114,8 +114,15 @@ fn other_arguments(kind: Kind, name: &str) -> String {
     )
 }
 
-/// Adds the likely cause if the stored operation was copied from another run.
-pub(super) fn explain_fork(history: &History, mut blocked: Box<Blocked>) -> Box<Blocked> {
+/// Adds the likely cause if the code lacks a patch of the run, or if the stored operation was copied from another run.
+pub(super) fn explain(history: &History, mut blocked: Box<Blocked>) -> Box<Blocked> {
+    if let Some(patch) = history.patches.first_ignored() {
+        blocked.message = format!(
+            "the run has taken the new path at `patched` {patch:?}, which this code lacks. After a rollback, deploy the newer \
+             code again. Otherwise: {}",
+            blocked.message
+        );
+    }
     if let Some(source) = history.source_of(&blocked.recorded) {
         blocked.message = format!(
             "this run is a fork of {source:?}, and has another id. If the operation {:?} depends on the run's id, terminate \
