@@ -94,7 +94,10 @@ pub(super) fn apply(
         (pending.execution, pending.attempts) == (update.execution, update.attempt)
     });
     let error = latest.and_then(|at| store_checkpoint(cx, state, at, &mut update).err());
-    if let Some(at) = latest {
+    // Only the report that follows in the turn counts for such an attempt.
+    let is_in_turn =
+        execution.as_ref().is_some_and(|it| it.starter.attempts.contains(&update.name));
+    if let Some(at) = latest.filter(|_| !is_in_turn) {
         update.report = update.report.map(|it| reports::after_abort(cx, state, at, it));
     }
     let answer = if state.stragglers.contains(&update) {
