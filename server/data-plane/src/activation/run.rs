@@ -186,10 +186,7 @@ impl WorkflowActor {
 fn decode_source(log: LogResult) -> Result<ForkSource, String> {
     let state = log.state.map(|it| serde_json::from_slice::<RunState>(&it.data)).transpose();
     let state = state.map_err(|error| format!("its state: {error}"))?.unwrap_or_default();
-    Ok(ForkSource {
-        pending: state.waiting.iter().cloned().collect(),
-        journal: decode(log.entries)?,
-    })
+    Ok(ForkSource { state, journal: decode(log.entries)? })
 }
 
 fn decode<T: DeserializeOwned>(entries: Result<Vec<LogEntry>, String>) -> Result<Vec<T>, String> {

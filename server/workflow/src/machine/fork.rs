@@ -14,14 +14,15 @@ use crate::{
     context::Context,
     journal::{Entry, Event, Kind, UNDO_PREFIX, is_loser},
     pending::Pending,
+    state::RunState,
     value::encode,
 };
 
 /// The stored data of the run to fork.
 #[derive(Debug)]
 pub struct ForkSource {
-    /// Its operations in progress. Read them before the journal, so that an operation that ends meanwhile is not missed.
-    pub pending: Vec<Pending>,
+    /// Its state. Read it before the journal, so that an operation that ends meanwhile is not missed.
+    pub state: RunState,
     /// Its journal.
     pub journal: Vec<Entry>,
 }
@@ -33,7 +34,7 @@ pub struct ForkSource {
 /// Fails if the journal lacks the operation, or if the copy would be too large or would not describe the outside world.
 pub fn fork(
     cx: &mut Context<'_>,
-    (source, ForkSource { pending, mut journal }): (&str, ForkSource),
+    (source, ForkSource { state: original, mut journal }): (&str, ForkSource),
     before: &str,
     seed: &str,
 ) -> Result<(Run, Repeats), CallError> {
@@ -45,6 +46,7 @@ pub fn fork(
         let text = format!("the workflow {} has no run {source:?}", cx.actor[1]);
         return Err(CallError::new(ErrorKind::UnknownRun, text));
     };
+    let pending = original.waiting.0;
     let scope = format!("{before}/");
     let is_cut = |name: &str| name == before || name.starts_with(&scope);
     let is_pending = pending.iter().any(|it| is_cut(&it.name));
@@ -96,6 +98,7 @@ pub fn fork(
     let ended = journal.iter().filter(|it| it.event == Event::Ended);
     state.operations = u32::try_from(ended.count()).unwrap_or(u32::MAX);
     state.has_undo = journal.iter().any(|it| it.undo);
+    state.expected_notices = original.expected_notices;
     let repeats = repeats(&journal, &rest);
     cx.changes.entries = journal;
     cx.record(Entry { name: source.to_owned(), ..Entry::new(Event::Forked) });
