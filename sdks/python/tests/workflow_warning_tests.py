@@ -7,6 +7,7 @@ import contextlib
 import functools
 import inspect
 import re
+import types
 import uuid
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
@@ -183,6 +184,19 @@ async def variable_that_changes_before_the_attempt(wf: Workflow) -> None:
     await shipping
 
 
+async def changed_namespace_among_many(wf: Workflow) -> None:
+    orders = [types.SimpleNamespace(paid=False) for _ in range(500)]
+    await wf.step("pay", lambda: setattr(orders[-1], "paid", True))
+
+
+async def changed_slot(wf: Workflow) -> None:
+    class Order:
+        __slots__ = ("paid",)
+
+    order = Order()
+    await wf.step("pay", lambda: setattr(order, "paid", True))
+
+
 async def changed_through_a_helper(wf: Workflow) -> None:
     sent = []
 
@@ -336,6 +350,8 @@ WARNINGS = {
     changed_through_closure: "ARGUMENTS_CHANGED: .*'pay' has changed a captured variable.*",
     changed_variable: "ARGUMENTS_CHANGED: .*'count' has changed a captured variable.*",
     variable_that_changes_before_the_attempt: "ARGUMENTS_CHANGED: .*'ship' reads .*'item'.*",
+    changed_namespace_among_many: "ARGUMENTS_CHANGED: .*'pay' has changed a captured variable.*",
+    changed_slot: "ARGUMENTS_CHANGED: .*'pay' has changed a captured variable.*",
     changed_through_a_helper: "ARGUMENTS_CHANGED: .*'send' has changed a captured variable.*",
     changed_private_field: "ARGUMENTS_CHANGED: .*'work' has changed its Job.*",
     advanced_iterator: "ARGUMENTS_CHANGED: .*'read' has changed a captured variable.*",

@@ -136,8 +136,9 @@ class Branches:
         """Warns of a running step that has changed an object of the function."""
         self._warn("ARGUMENTS_CHANGED", self.receivers.describe_change())
 
-    def report_stale_variables(self, step: str) -> None:
-        """Warns of an attempt that would read other values than the step had at its request."""
+    def begin_attempt(self, step: str) -> None:
+        """Watches what an attempt changes, and warns if its variables have already changed."""
+        self.receivers.begin_attempt(step)
         self._warn("ARGUMENTS_CHANGED", self.receivers.describe_stale(step))
 
     def end_race(self, losers: set[asyncio.Future[Any]], has_waited: bool) -> None:

@@ -26,7 +26,7 @@ _SCALARS = (str, bytes, int, float, Decimal, UUID, date, timedelta)
 Ownership = tuple[set[str], set[int]]
 
 
-def describe(body: object, find_ownership: Callable[[], Ownership]) -> str:
+def describe(step: str, body: object, find_ownership: Callable[[], Ownership]) -> str:
     """Returns the value for `StepOperation.captured`, which is empty without such values."""
     variables = _variables(body)
     cells = cells_of(body)
@@ -40,6 +40,9 @@ def describe(body: object, find_ownership: Callable[[], Ownership]) -> str:
         _Text(functools.partial(is_own, name)).of(value, _DEPTH_MAX)
         for name, value in variables.items()
     ]
+    # A deploy can shift numbered steps, so that a name gets another function.
+    if any(map(str.isdigit, step)) and (function := getattr(body, "__name__", "")).isidentifier():
+        values.append(function)
     # A deploy that adds a variable or a field must not count as a change of the values.
     shape = [(name, field_names(value)) for name, value in variables.items()]
     return f"{_digest(shape)}:{_digest(values)}" if any(values) else ""

@@ -10,7 +10,7 @@ from collections.abc import Callable, Coroutine
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
-from . import cleanups, foreignwaits, turnresults
+from . import cleanups, foreignwaits, positionnames, turnresults
 from .attempts import Attempts, HostedAttempt
 from .branches import OWNER, RACED, Branches, outside
 from .codec import Codec, fill_payload
@@ -135,6 +135,13 @@ class Execution:
                 f"the field {path} of {subject} gets a new default in every replay; let the "
                 "sender set it, or generate it in a step",
             )
+        # These payloads cannot hold the names, so the node compares them between executions.
+        if names := positionnames.list_names(value):
+            message = (
+                f"{subject} is now read with the names {names}; do not renumber an enum or "
+                "reorder a named tuple while runs are unfinished"
+            )
+            self.warn("FIELD_IGNORED", message, key=message)
         return value
 
     def receive(self, codec: Codec[T], payload: Payload, subject: str) -> T:
@@ -330,7 +337,7 @@ class Execution:
 
     def _begin_attempt(self, operation: _Operation, granted: pb.StepAttempt) -> None:
         assert operation.body is not None, "only steps have attempts"
-        self._branches.report_stale_variables(operation.request.name)
+        self._branches.begin_attempt(operation.request.name)
         identity = pb.StepUpdate(
             run=self.actor,
             token=self._turn.execution.token,

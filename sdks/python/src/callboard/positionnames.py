@@ -27,6 +27,11 @@ def describe(value: object) -> str:
     return _PARAMETER + pairs if pairs else ""
 
 
+def list_names(value: object) -> str:
+    """Returns the names that JSON leaves out, or an empty text."""
+    return ", ".join(itertools.islice(_names(value).values(), _NAMES_MAX))
+
+
 def find_changed(content_type: str, decoded: object) -> str | None:
     """Returns a member or a field whose place had another name when the value was stored."""
     pairs = content_type.partition(_PARAMETER)[2]

@@ -16,10 +16,11 @@ import operator
 import queue
 import random
 import sys
+import threading
 from collections import deque
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
-from types import CellType, FrameType, GeneratorType
+from dataclasses import dataclass, field
+from types import CellType, FrameType, GeneratorType, SimpleNamespace
 from typing import Any
 
 from google.protobuf.message import Message
@@ -29,8 +30,10 @@ from .captured import Ownership, cells_of, is_own_function
 from .losers import current_branch
 
 #: These limits bound the work for each outcome. A change beyond them is not noticed.
-OBJECTS_MAX = 256
-WATCHED_STEPS_MAX = 8
+OBJECTS_MAX = 4_096
+RUNNING_STEPS_MAX = 64
+#: Limits the search for the function's own objects, which a replay also makes.
+_OWN_OBJECTS_MAX = 256
 _SCALARS = (str, bytes, int, float)
 
 
@@ -41,7 +44,8 @@ class _Watch:
     shared: set[int]
     #: The function's captured variables by name, each with its state at the step's request.
     variables: dict[str, tuple[CellType, list[object]]]
-    content: list[object] | None = None
+    content: list[object] = field(default_factory=list)
+    objects_max: int = OBJECTS_MAX
 
 
 class Receivers:
@@ -49,16 +53,18 @@ class Receivers:
 
     def __init__(self) -> None:
         self._watches: dict[str, _Watch] = {}
+        #: The watches whose steps have had an attempt, oldest first.
+        self._running: dict[str, _Watch] = {}
 
     @contextlib.contextmanager
     def watch(self, name: str, body: object) -> Iterator[None]:
         """Watches the function's objects that are bound to the body of a step."""
         bound = _bound_objects(body)
         cells = cells_of(body)
-        if (bound or cells) and len(self._watches) < WATCHED_STEPS_MAX:
+        if bound or cells:
             frames = _frames()
             variables, shared = _variables(frames)
-            own = set(map(id, _reachable(variables, shared))) if bound else set()
+            own = set(map(id, _reachable(variables, shared, _OWN_OBJECTS_MAX))) if bound else set()
             objects = [one for one in bound if id(one) in own and id(one) not in shared]
             local_names = _cell_names(frames)
             own_cells = {it: cell for it, cell in cells.items() if it in local_names}
@@ -70,11 +76,24 @@ class Receivers:
             yield
         finally:
             self._watches.pop(name, None)
+            self._running.pop(name, None)
+
+    def begin_attempt(self, name: str) -> None:
+        """Starts to compare the objects of a step."""
+        if watch := self._watches.get(name):
+            self._running[name] = watch
+            if len(self._running) > RUNNING_STEPS_MAX:
+                del self._running[next(iter(self._running))]
+            self._record(watch)
 
     def record(self) -> None:
         """Records the content of the objects, after the branches have run."""
-        for watch in self._watches.values():
-            watch.content = _reachable(watch.objects, watch.shared)
+        for watch in self._running.values():
+            self._record(watch)
+
+    def _record(self, watch: _Watch) -> None:
+        watch.objects_max = OBJECTS_MAX // len(self._running)
+        watch.content = _reachable(watch.objects, watch.shared, watch.objects_max)
 
     def describe_stale(self, name: str) -> str | None:
         """Describes a variable that has changed between a step's request and its attempt."""
@@ -91,9 +110,9 @@ class Receivers:
 
     def describe_change(self) -> str | None:
         """Describes a change since `record`."""
-        for name, watch in self._watches.items():
-            before, after = watch.content, _reachable(watch.objects, watch.shared)
-            if before and not _are_same(before, after):
+        for name, watch in self._running.items():
+            current = _reachable(watch.objects, watch.shared, watch.objects_max)
+            if not _are_same(watch.content, current):
                 kind = type(watch.objects[0])
                 subject = "a captured variable" if kind is CellType else f"its {kind.__name__}"
                 return (
@@ -138,15 +157,15 @@ def _variables(frames: list[FrameType]) -> tuple[list[object], set[int]]:
     return [value for frame in reversed(frames) for value in frame.f_locals.values()], shared
 
 
-def _reachable(roots: list[object], shared: set[int]) -> list[object]:
+def _reachable(roots: list[object], shared: set[int], limit: int) -> list[object]:
     found = list(roots)
     for value in found:
-        if len(found) >= OBJECTS_MAX:
+        if len(found) >= limit:
             break
         if type(value) not in _SCALARS and id(value) not in shared:
             # The thread of a step can resize a container, and a proxy can raise any exception.
             with contextlib.suppress(Exception):
-                found += itertools.islice(_parts(value), OBJECTS_MAX - len(found))
+                found += itertools.islice(_parts(value), limit - len(found))
     return found
 
 
@@ -162,13 +181,20 @@ def _parts(value: Any) -> Iterable[object]:
     if type(value).__module__.partition(".")[0] in sys.stdlib_module_names:
         return _state_of(value)
     is_record = dataclasses.is_dataclass(value)
-    names = [field.name for field in dataclasses.fields(value)] if is_record else vars(value)
+    names = [it.name for it in dataclasses.fields(value)] if is_record else _attributes(value)
     # The clients of libraries keep their connections and caches in private attributes.
     is_own = not _is_of_library(type(value).__module__)
-    return [getattr(value, name) for name in names if is_own or not name.startswith("_")]
+    return [getattr(value, name, None) for name in names if is_own or not name.startswith("_")]
 
 
-@functools.lru_cache(OBJECTS_MAX)
+def _attributes(value: object) -> list[str]:
+    slots = (it for kind in type(value).__mro__ for it in vars(kind).get("__slots__", ()))
+    private = getattr(value, "__pydantic_private__", None) or ()
+    names = [*getattr(value, "__dict__", ()), *slots, *private]
+    return [name for name in names if not name.startswith("__")]
+
+
+@functools.lru_cache(_OWN_OBJECTS_MAX)
 def _is_of_library(module: str) -> bool:
     file = getattr(sys.modules.get(module), "__file__", None) or ""
     return "-packages" in file or module.partition(".")[0] == __package__
@@ -176,6 +202,10 @@ def _is_of_library(module: str) -> bool:
 
 def _state_of(value: Any) -> list[object]:
     """Returns what shows the progress of an object of the standard library."""
+    if isinstance(value, SimpleNamespace):
+        return list(vars(value).values())
+    if isinstance(value, (asyncio.Event, threading.Event)):
+        return [value.is_set()]
     if isinstance(value, (io.StringIO, io.BytesIO)):
         return [value.tell()]
     if isinstance(value, (asyncio.Queue, queue.Queue)):

@@ -125,6 +125,11 @@ final class BranchScheduler {
     return !ready.isEmpty() || !outcomes.isEmpty();
   }
 
+  /** Returns a number that stays the same while all branches wait, or -1 while one runs. */
+  long quietPeriod() {
+    return participants.values().stream().noneMatch(it -> it.awaited.isEmpty()) ? events : -1;
+  }
+
   boolean hasThread(long id) {
     return participants.keySet().stream().anyMatch(thread -> thread.getId() == id);
   }
@@ -186,6 +191,7 @@ final class BranchScheduler {
     while (!event.waiters.isEmpty()) {
       Participant waiter = event.waiters.get(0);
       waiter.awaited.forEach(other -> other.waiters.remove(waiter));
+      waiter.awaited = List.of();
       ready.add(waiter);
     }
   }

@@ -54,16 +54,19 @@ record StepRunner<T>(WorkflowExecution execution, String name, Codec<T> codec, W
     Telemetry.TurnSpan span = Telemetry.begin(execution.self(), execution.turn().toBuilder().setAction(name).setAttempt(context.attempt()).build());
     CompletableFuture<T> result = new CompletableFuture<>();
     Runnable run = () -> WorkflowExecution.complete(result, () -> {
+      BranchScheduler scheduler = execution.requests.scheduler;
+      long period = scheduler.compute(scheduler::quietPeriod);
+      CapturedObjects captured = new CapturedObjects(body);
       try {
-        CapturedObjects captured = new CapturedObjects(body);
         T value = body.run(context);
-        if (captured.hasChanged(execution.function)) {
-          execution.requests.scheduler.locked(() -> execution.requests.notices.capturedChanged(name));
-        }
         writers.close();
         return value;
       } finally {
         writers.abandon();
+        boolean wasQuiet = period >= 0 && period == scheduler.compute(scheduler::quietPeriod);
+        if (captured.hasChanged(execution.function, wasQuiet)) {
+          scheduler.locked(() -> execution.requests.notices.capturedChanged(name));
+        }
       }
     });
     CURRENT.set(name);

@@ -33,7 +33,11 @@ public final class ContainerProperties {
   /** Receives the path of a collection, and the name of its lost property. */
   private final BiConsumer<String, String> onLost;
 
-  private ContainerProperties(BiConsumer<String, String> onLost) {
+  /** False for a state, which release 0.2.0 has accepted without its natural order. */
+  private final boolean checksNaturalOrder;
+
+  private ContainerProperties(boolean checksNaturalOrder, BiConsumer<String, String> onLost) {
+    this.checksNaturalOrder = checksNaturalOrder;
     this.onLost = onLost;
   }
 
@@ -43,14 +47,14 @@ public final class ContainerProperties {
    * @throws InvalidValueException if a collection in the value would behave differently after decoding
    */
   static void check(Object was, Object is) {
-    new ContainerProperties((path, lost) -> {
+    new ContainerProperties(false, (path, lost) -> {
       throw new InvalidValueException(path, "the collection would be decoded without its " + lost + REMEDY, null);
     }).compare(was, is, "");
   }
 
   /** Like {@link #check}, but passes on the name of each lost property. */
   public static void report(Object was, Object is, Consumer<String> onLost) {
-    new ContainerProperties((path, lost) -> onLost.accept(lost)).compare(was, is, "");
+    new ContainerProperties(true, (path, lost) -> onLost.accept(lost)).compare(was, is, "");
   }
 
   /** Finds the collections in the decoded copy {@code is} that have lost a property of the original {@code was}. */
@@ -113,7 +117,10 @@ public final class ContainerProperties {
   }
 
   /** Returns the name of the lost property, or null if none is lost. */
-  private static String lost(Object was, Object is) {
+  private String lost(Object was, Object is) {
+    if (checksNaturalOrder && comparator(was) == null && isPriorityQueue(was) && !isPriorityQueue(is)) {
+      return "order";
+    }
     Comparator<?> order = comparator(was);
     if (order != null && order != Comparator.naturalOrder() && comparator(is) == null) {
       return "comparator";
@@ -122,6 +129,10 @@ public final class ContainerProperties {
       return "capacity";
     }
     return was instanceof LinkedHashMap<?, ?> && was.getClass() != is.getClass() && evicts(was.getClass()) ? "removeEldestEntry" : null;
+  }
+
+  private static boolean isPriorityQueue(Object value) {
+    return value instanceof PriorityQueue<?> || value instanceof PriorityBlockingQueue<?>;
   }
 
   private static Comparator<?> comparator(Object value) {
