@@ -16,6 +16,7 @@ import (
 	"callboard.invalid/callboard/internal/backoff"
 	"callboard.invalid/callboard/internal/branches"
 	"callboard.invalid/callboard/internal/errorchain"
+	"callboard.invalid/callboard/internal/exactjson"
 	"callboard.invalid/callboard/internal/sourcecheck"
 	"callboard.invalid/callboard/pb/hostv1"
 	"callboard.invalid/callboard/pb/typev1"
@@ -82,7 +83,7 @@ func (r workflowRunner[In, Out]) run(t *turn) (*hostv1.TurnResult, error) {
 	context.AfterFunc(t.Context, x.close)
 	root := new(branches.Branch)
 	call := func() (*Payload, error) {
-		x.reportFields(branches.FieldIgnored, "the input", renamedFields[In](t.frame.Payload, true))
+		x.reportFields(branches.FieldIgnored, "the input", renamedFields[In](t.frame.Payload, exactjson.LacksAny))
 		out, err := r.function(&Workflow{execution: x, branch: root}, in)
 		if err != nil {
 			return nil, err

@@ -47,7 +47,7 @@ func (c *StepContext) Heartbeat(checkpoint any) error {
 func Checkpoint[T any](ctx *StepContext) (T, error) {
 	value, err := decodeStored[T]("checkpoint", ctx.checkpoint)
 	if err == nil && ctx.onRenamed != nil {
-		ctx.onRenamed(renamedFields[T](ctx.checkpoint, true))
+		ctx.onRenamed(renamedFields[T](ctx.checkpoint, exactjson.LacksAny))
 	}
 	return value, err
 }

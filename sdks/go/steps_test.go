@@ -93,19 +93,18 @@ type ownQuote struct{ Cents int }
 
 func (*ownQuote) UnmarshalJSON([]byte) error { return nil }
 
-func TestOnlyARenamedFieldOfAResultWarns(t *testing.T) {
+func TestOnlyAnUnreadFieldOfAResultWarns(t *testing.T) {
 	var stored sync.Map
 	node := startRun(t, alwaysReplay, func(wf *workflow, _ string) (string, error) {
 		readAs[struct{ Amount, Tax, Fee int }](wf, "added", &stored)
 		readAs[struct{ Amount, Duty int }](wf, "empty", &stored)
-		readAs[struct{ Tax int }](wf, "removed", &stored)
 		readAs[map[string]int](wf, "map", &stored)
 		readAs[ownQuote](wf, "custom", &stored)
-		readAs[*struct{ Cents, Tax int }](wf, "renamed", &stored)
+		readAs[*struct{ Tax int }](wf, "removed", &stored)
 		return "", nil
 	})
 	runResult(t, node)
-	failsWith(t, warnings(t, node), `FIELD_NOT_RESTORED the stored result of the operation "renamed" has the field "amount"`)
+	failsWith(t, warnings(t, node), `FIELD_NOT_RESTORED the stored result of the operation "removed" has the field "amount"`)
 }
 
 type omittedCents struct {

@@ -114,12 +114,13 @@ func restore[T any](x *execution, kind valueKind, name string, payload *Payload)
 		x.warn(branches.ValueNotRestored, fmt.Sprintf("the step %q was stored without a result, so the function has received a zero "+
 			"value; if a deploy has added the result, guard its use with Patched", name))
 	case kind == signalValue:
-		x.reportFields(branches.FieldIgnored, fmt.Sprintf("%s %q", kind, name), renamedFields[T](payload, true))
+		x.reportFields(branches.FieldIgnored, fmt.Sprintf("%s %q", kind, name), renamedFields[T](payload, exactjson.LacksAny))
 	case kind == stepResult:
-		x.reportFields(branches.FieldNotRestored, subject, renamedFields[T](payload, true))
+		// After a rollback, old code would lose a new field when it passes the result on.
+		x.reportFields(branches.FieldNotRestored, subject, renamedFields[T](payload, exactjson.LacksNothing))
 	default: // a reply often has further fields, and omits empty ones
-		x.reportFields(branches.FieldNotRestored, subject, renamedFields[T](payload, false))
-		x.reportFields(branches.FieldIgnored, "the result of a call or a child", renamedFields[T](payload, true))
+		x.reportFields(branches.FieldNotRestored, subject, renamedFields[T](payload, exactjson.LacksRequired))
+		x.reportFields(branches.FieldIgnored, "the result of a call or a child", renamedFields[T](payload, exactjson.LacksAny))
 	}
 	return value, err
 }
@@ -134,13 +135,13 @@ func needsValue(t reflect.Type) bool {
 // renamedFieldsMax limits the notices about one value.
 const renamedFieldsMax = 32
 
-// renamedFields returns the fields that a deploy may have renamed. With countsOmitted, the new field may be one with omitempty.
-func renamedFields[T any](payload *Payload, countsOmitted bool) []string {
+// renamedFields returns the fields that a deploy may have renamed.
+func renamedFields[T any](payload *Payload, evidence exactjson.Evidence) []string {
 	_, isMessage := any(*new(T)).(proto.Message) // its JSON names are not those of its struct
 	if isMessage || mediaType(payload) != mediaJSON {
 		return nil
 	}
-	fields := slices.Compact(slices.Sorted(slices.Values(exactjson.RenamedFields(reflect.TypeFor[T](), payload.Data, countsOmitted))))
+	fields := slices.Compact(slices.Sorted(slices.Values(exactjson.RenamedFields(reflect.TypeFor[T](), payload.Data, evidence))))
 	return fields[:min(len(fields), renamedFieldsMax)]
 }
 
@@ -148,8 +149,8 @@ func renamedFields[T any](payload *Payload, countsOmitted bool) []string {
 // for which the node warns only if the first execution did not send the same message.
 func (x *execution) reportFields(reason, subject string, fields []string) {
 	for _, field := range fields {
-		x.warn(reason, fmt.Sprintf("%s has the field %q, which its type no longer reads, and lacks another field; if you have "+
-			"renamed the field, read the old name too", subject, field))
+		x.warn(reason, fmt.Sprintf("%s has the field %q, which its type no longer reads; if you have "+
+			"renamed or removed the field, read the old name too", subject, field))
 	}
 }
 

@@ -8,7 +8,7 @@ namespace Callboard.Tests;
 
 internal static class WorkflowValueTests
 {
-    public static async Task OnlyARenamedFieldOfAResultWarns()
+    public static async Task OnlyAnUnreadFieldOfAResultWarns()
     {
         ConcurrentDictionary<string, bool> stored = new();
         // The step has the type Quote until it has run, as in the code before a deploy.
@@ -19,13 +19,12 @@ internal static class WorkflowValueTests
         {
             await ReadAsAsync<Quote>(wf, "same");
             await ReadAsAsync<Added>(wf, "added");
-            await ReadAsAsync<Removed>(wf, "removed");
             await ReadAsAsync<Dictionary<string, object>>(wf, "map");
-            await ReadAsAsync<Renamed>(wf, "renamed");
+            await ReadAsAsync<Removed>(wf, "removed");
             return "";
         });
         await Run(node).ResultAsync();
-        Contains("The stored result of the operation renamed has the field amount", await WarningsAsync(node));
+        Contains("The stored result of the operation removed has the field amount", await WarningsAsync(node));
     }
 
     public static async Task ARenamedFieldOfACheckpointWarnsEvenIfTheEncoderCanOmitIt()

@@ -8,7 +8,7 @@ import os
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, make_dataclass
 from enum import Enum
 from pathlib import Path
 from typing import Any, NamedTuple, TypedDict
@@ -112,6 +112,49 @@ async def a_result_whose_names_have_moved_is_reported(
         await run.result()
         warnings = await _warnings(run)
     assert warnings.startswith("VALUE_NOT_RESTORED") if warns else not warnings
+
+
+@pytest.mark.parametrize(("deployed", "warns"), [("FREE PLUS PRO", True), ("FREE PRO MAX", False)])
+async def a_renumbered_enum_of_an_input_is_reported_also_in_a_fork(
+    deployed: str, warns: bool
+) -> None:
+    def typed(names: str) -> Any:
+        async def flow(wf: Workflow, tier: Any) -> None:
+            await wf.now("start")
+            await wf.signal("go")
+
+        flow.__annotations__["tier"] = _tiers(names)
+        return workflow(flow)
+
+    async with TestNode(typed("FREE PRO")) as node:
+        runs = [WorkflowDef[Any, None]("flow").ref(node.client, key) for key in ("r", "copy")]
+        await runs[0].start(2)
+        await node.settle()
+        await node.deploy(typed(deployed))
+        await node.client.ref("flow", "copy").call("fork", {"from": "r", "before": "go"})
+        for run in runs:
+            await run.signal("go")
+            await run.result()
+            assert ("with the names PLUS" in await _warnings(run)) == warns
+            assert warns or not await _warnings(run)
+
+
+async def a_removed_field_of_a_result_is_reported() -> None:
+    def typed(kind: type) -> Any:
+        async def flow(wf: Workflow, _: Any) -> None:
+            await wf.step("quote", lambda: kind(5, "JPY"), returns=kind)
+            await wf.signal("go")
+
+        return workflow(flow)
+
+    async with TestNode(typed(make_dataclass("Quote", [("amount", int), ("currency", str)]))) as node:
+        run = WorkflowDef[Any, None]("flow").ref(node.client, "r")
+        await run.start(None)
+        await node.settle()
+        await node.deploy(typed(make_dataclass("Quote", [("amount", int)])))
+        await run.signal("go")
+        await run.result()
+        assert "has the field 'currency'" in await _warnings(run)
 
 
 @dataclass

@@ -2,15 +2,17 @@ using System.Text.Json.Serialization.Metadata;
 
 namespace Callboard;
 
+/// <summary>What an object must lack so that its unread fields count as renamed. The encoder never omits a required field.</summary>
+internal enum Lacking { RequiredField, AnyField, Nothing }
+
 /// <summary>Finds the fields of a stored value that a deploy has probably renamed.</summary>
 internal static class RenamedFields
 {
     /// <summary>Limits the cost for a long list or map.</summary>
     private const int ElementsMax = 100;
 
-    /// <summary>Returns each field with a value that the type does not read, if its object also lacks a field of the type.</summary>
-    /// <remarks>A property that the encoder can omit counts as lacking only with <paramref name="countsOmitted"/>.</remarks>
-    public static IEnumerable<string> Find(JsonElement stored, Type type, bool countsOmitted = true)
+    /// <summary>Returns each field with a value that the type does not read.</summary>
+    public static IEnumerable<string> Find(JsonElement stored, Type type, Lacking lacking = Lacking.AnyField)
     {
         if (stored.ValueKind is not (JsonValueKind.Object or JsonValueKind.Array))
         {
@@ -19,17 +21,17 @@ internal static class RenamedFields
         var contract = JsonCodec.Options.GetTypeInfo(Nullable.GetUnderlyingType(type) ?? type);
         return (contract.Kind, stored.ValueKind) switch
         {
-            (JsonTypeInfoKind.Enumerable, JsonValueKind.Array) => FindInElements(stored.EnumerateArray(), contract, countsOmitted),
-            (JsonTypeInfoKind.Dictionary, JsonValueKind.Object) => FindInElements(stored.EnumerateObject().Select(it => it.Value), contract, countsOmitted),
-            (JsonTypeInfoKind.Object, JsonValueKind.Object) => FindInObject(stored, contract, countsOmitted),
+            (JsonTypeInfoKind.Enumerable, JsonValueKind.Array) => FindInElements(stored.EnumerateArray(), contract, lacking),
+            (JsonTypeInfoKind.Dictionary, JsonValueKind.Object) => FindInElements(stored.EnumerateObject().Select(it => it.Value), contract, lacking),
+            (JsonTypeInfoKind.Object, JsonValueKind.Object) => FindInObject(stored, contract, lacking),
             _ => [],
         };
     }
 
-    private static IEnumerable<string> FindInElements(IEnumerable<JsonElement> elements, JsonTypeInfo contract, bool countsOmitted) =>
-        elements.Take(ElementsMax).SelectMany(it => Find(it, contract.ElementType!, countsOmitted));
+    private static IEnumerable<string> FindInElements(IEnumerable<JsonElement> elements, JsonTypeInfo contract, Lacking lacking) =>
+        elements.Take(ElementsMax).SelectMany(it => Find(it, contract.ElementType!, lacking));
 
-    private static List<string> FindInObject(JsonElement stored, JsonTypeInfo contract, bool countsOmitted)
+    private static List<string> FindInObject(JsonElement stored, JsonTypeInfo contract, Lacking lacking)
     {
         var tagName = contract.PolymorphismOptions?.TypeDiscriminatorPropertyName;
         if (tagName is not null)
@@ -42,17 +44,17 @@ internal static class RenamedFields
             }
             contract = JsonCodec.Options.GetTypeInfo(derived);
         }
-        var lacksField = false;
+        var lacksField = lacking is Lacking.Nothing;
         List<string> found = [];
         foreach (var property in contract.Properties.Where(it => it.Set is not null || it.AssociatedParameter is not null))
         {
             if (!stored.TryGetProperty(property.Name, out var value))
             {
-                lacksField |= property.Get is not null && (countsOmitted || property.ShouldSerialize is null);
+                lacksField |= property.Get is not null && (lacking is Lacking.AnyField || property.ShouldSerialize is null);
             }
             else if (property.CustomConverter is null)
             {
-                found.AddRange(Find(value, property.PropertyType, countsOmitted));
+                found.AddRange(Find(value, property.PropertyType, lacking));
             }
         }
         if (lacksField && !contract.Properties.Any(it => it.IsExtensionData))

@@ -110,12 +110,12 @@ internal sealed class ReplayGuard(RequestChannel requests, Action<string, Except
         $"The {subject} does not fit its type. If a deploy has changed that type, the run may have taken another path.");
 
     public void OnRenamedField(string subject, string field) => Warn(FieldNotRestored, () =>
-        $"The {subject} has the field {field}, which its type no longer reads, and lacks another field. "
-        + "If you have renamed the field, read the old name too.");
+        $"The {subject} has the field {field}, which its type no longer reads. "
+        + "If you have renamed or removed the field, read the old name too.");
 
     /// <summary>The node compares these notices with those of the first execution, so it needs one for each field.</summary>
     public void OnIgnoredField(string subject, string field) => Warn(FieldIgnored, key: $"{subject}/{field}", message: () =>
-        $"The {subject} has the field {field}, which its type no longer reads, and lacks another field. If you have renamed the field, read the old name too.");
+        $"The {subject} has the field {field}, which its type no longer reads. If you have renamed or removed the field, read the old name too.");
 
     public void OnUnstableDefault(string subject, string field) => Warn(UnstableDefault, () =>
         $"The {subject} lacks the field {field}, whose default has another value in each replay. Let the caller send the field, or generate the value in a step.");

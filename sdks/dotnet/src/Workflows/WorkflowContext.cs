@@ -187,7 +187,8 @@ public sealed class WorkflowContext
             guard.OnUnreadableValue(kind switch { "call" => $"reply of the call {name}", "child" => $"result of the child {name}", _ => $"signal {name}" });
             throw;
         }
-        if (kind != "signal" && RenamedFields.Find(stored, typeof(T), countsOmitted: kind == "step").FirstOrDefault() is { } field)
+        // After a rollback, old code would lose a new field of a step's result when it passes the result on.
+        if (kind != "signal" && RenamedFields.Find(stored, typeof(T), kind == "step" ? Lacking.Nothing : Lacking.RequiredField).FirstOrDefault() is { } field)
         {
             guard.OnRenamedField($"stored result of the operation {name}", field);
         }

@@ -14,17 +14,28 @@ const inspectedElementsMax = 100
 
 var typesWithStructs sync.Map
 
-// RenamedFields returns each field of stored that has a value which t does not read, and whose object also lacks a field of
-// its struct. A field that the encoder may omit counts as lacking only with countsOmitted.
-func RenamedFields(t reflect.Type, stored jsontext.Value, countsOmitted bool) []string {
+// Evidence is what an object must lack so that its unread fields count as renamed.
+type Evidence int
+
+const (
+	// LacksRequired needs a missing field that the encoder never omits.
+	LacksRequired Evidence = iota
+	// LacksAny needs any missing field.
+	LacksAny
+	// LacksNothing also counts the fields that were only removed.
+	LacksNothing
+)
+
+// RenamedFields returns each field of stored that has a value which t does not read, if its object has the evidence.
+func RenamedFields(t reflect.Type, stored jsontext.Value, evidence Evidence) []string {
 	if !reaches(&typesWithStructs, t, isPlainStruct) || shapeOf(t).custom || shapeOf(t).message || hasUnmarshaler(reflect.New(t).Interface()) {
 		return nil
 	}
 	switch t.Kind() {
 	case reflect.Pointer:
-		return RenamedFields(t.Elem(), stored, countsOmitted)
+		return RenamedFields(t.Elem(), stored, evidence)
 	case reflect.Struct:
-		return renamedInStruct(t, parseObject(stored), countsOmitted)
+		return renamedInStruct(t, parseObject(stored), evidence)
 	}
 	if stored.Kind() != '[' && stored.Kind() != '{' {
 		return nil
@@ -32,19 +43,19 @@ func RenamedFields(t reflect.Type, stored jsontext.Value, countsOmitted bool) []
 	parts := children(stored) // the keys of a map are strings, in which nothing is found
 	var names []string
 	for _, part := range parts[:min(len(parts), inspectedElementsMax)] {
-		names = append(names, RenamedFields(t.Elem(), part, countsOmitted)...)
+		names = append(names, RenamedFields(t.Elem(), part, evidence)...)
 	}
 	return names
 }
 
-func renamedInStruct(t reflect.Type, fields object, countsOmitted bool) (names []string) {
-	members, lacksField := shapeOf(t).members, false
+func renamedInStruct(t reflect.Type, fields object, evidence Evidence) (names []string) {
+	members, lacksField := shapeOf(t).members, evidence == LacksNothing
 	for _, m := range members {
 		name, found := fields.find(m.name, members)
 		if !found {
-			lacksField = lacksField || countsOmitted || !m.optional
+			lacksField = lacksField || evidence == LacksAny || !m.optional
 		} else {
-			names = append(names, RenamedFields(m.typ, fields.values[name], countsOmitted)...)
+			names = append(names, RenamedFields(m.typ, fields.values[name], evidence)...)
 		}
 	}
 	if !lacksField || readsAnyName(t) {

@@ -113,7 +113,8 @@ def restore(
             execution.warn("VALUE_NOT_RESTORED", f"{finding}; {advice}")
         raise
     if detector is not None:
-        fields = detector.renamed_fields(payload, value)
+        # After a rollback, old code would lose a new field when it passes a step's result on.
+        fields = detector.renamed_fields(payload, value, counts_removed=kind == "step")
         _warn_of_renamed(execution, f"the stored result of operation {name!r}", fields)
     return value
 

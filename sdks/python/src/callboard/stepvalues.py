@@ -101,7 +101,9 @@ class StepCodec:
                 raise
             return with_stable_order(value)
 
-    def renamed_fields(self, payload: Payload, decoded: object) -> list[str]:
+    def renamed_fields(
+        self, payload: Payload, decoded: object, *, counts_removed: bool = False
+    ) -> list[str]:
         """Names the fields of a stored value that a deploy has probably renamed."""
         has_types = self._is_declared or media_type(payload.content_type) == _WRAPPER_TYPE
         if not has_types or b"{" not in payload.data:
@@ -113,7 +115,7 @@ class StepCodec:
         formats = {media_type(it.content_type) for it in (payload, current)}
         if current.data == payload.data or not formats <= {JSON, _WRAPPER_TYPE}:
             return []
-        return list(dict.fromkeys(find_renamed(_unwrap(payload), _unwrap(current))))
+        return list(dict.fromkeys(find_renamed(_unwrap(payload), _unwrap(current), counts_removed)))
 
     def _with_details(self, value: object, payload: Payload) -> Payload:
         if not self._is_declared or payload.content_type != JSON:
@@ -144,9 +146,9 @@ def describe_ignored(codec: Codec[Any], payload: Payload, value: object, subject
 def describe_fields(subject: str, fields: Iterable[str]) -> list[str]:
     """Returns a message for each field that a deploy may have renamed."""
     return [
-        f"{subject} has the field {field!r}, which its type no longer reads, and lacks another "
-        "field; if you have renamed the field, keep the old one until its runs have finished, or "
-        "give a Pydantic field an alias"
+        f"{subject} has the field {field!r}, which its type no longer reads; if you have renamed "
+        "or removed the field, keep the old one until its runs have finished, or give a Pydantic "
+        "field an alias"
         for field in list(dict.fromkeys(fields))[:IGNORED_FIELDS_MAX]
     ]
 

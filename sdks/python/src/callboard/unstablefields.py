@@ -72,22 +72,22 @@ def find_changed(
     return None
 
 
-def find_renamed(stored: object, current: object) -> Iterator[str]:
-    """Names each field of the stored JSON whose value was not read, in an object that also has a
-    new field. `current` is the JSON of the decoded value.
+def find_renamed(stored: object, current: object, counts_removed: bool) -> Iterator[str]:
+    """Names each field of the stored JSON whose value was not read. Without `counts_removed`, its
+    object must also have a new field. `current` is the JSON of the decoded value.
     """
     pairs: Iterable[tuple[object, object]] = ()
     if isinstance(stored, list) and isinstance(current, list):
         pairs = zip(stored, current, strict=False)
     elif isinstance(stored, dict) and isinstance(current, dict):
         added = [value for name, value in current.items() if name not in stored]
-        for name, value in stored.items() if added else ():
+        for name, value in stored.items() if added or counts_removed else ():
             # An alias puts the value into a new field.
             if name not in current and value is not None and value not in added:
                 yield str(name)
         pairs = ((value, current[name]) for name, value in stored.items() if name in current)
     for pair in pairs:
-        yield from find_renamed(*pair)
+        yield from find_renamed(*pair, counts_removed)
 
 
 def find_undeclared(kind: Any, value: Any) -> Iterator[str]:

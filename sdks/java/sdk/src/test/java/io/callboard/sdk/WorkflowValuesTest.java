@@ -142,6 +142,23 @@ class WorkflowValuesTest {
     assertTrue(warnings.contains("an object that the step \"download\" captures has changed"), warnings);
   }
 
+  @Test
+  void aStepThatChangesABeanWarnsEvenIfItFails() {
+    Cursor service = new Cursor();
+    var run = start((wf, input) -> {
+      Cursor own = new Cursor();
+      wf.step("outside", step -> service.page++);
+      assertThrows(ActorError.class, () -> wf.step("turn", step -> {
+        own.page++;
+        throw new ActorError(ErrorCode.ABORTED, "NO", "no");
+      }));
+      return "";
+    });
+    run.result();
+    String warnings = run.status().warnings().toString();
+    assertTrue(warnings.contains("an object that the step \"turn\" captures has changed"), warnings);
+  }
+
   static final class Cursor {
     private int seen;
     public int page;
@@ -193,16 +210,16 @@ class WorkflowValuesTest {
   }
 
   @Test
-  void onlyARenamedFieldOfAResultWarns() {
+  void onlyAnUnreadFieldOfAResultWarns() {
     var run = start((wf, input) -> {
-      for (Class<?> type : List.of(Quote.class, Aliased.class, Added.class, Removed.class, Renamed.class)) {
+      for (Class<?> type : List.of(Quote.class, Aliased.class, Added.class, Removed.class)) {
         storeQuote(wf, type);
       }
       return "";
     });
     run.result();
     String warnings = run.status().warnings().toString();
-    assertTrue(warnings.contains("FIELD_NOT_RESTORED, message=the stored result of the operation \"Renamed\" has the field \"amount\""), warnings);
+    assertTrue(warnings.contains("FIELD_NOT_RESTORED, message=the stored result of the operation \"Removed\" has the field \"amount\""), warnings);
   }
 
   /** Uses the type Quote until the step has run, as the code before a deploy would. */

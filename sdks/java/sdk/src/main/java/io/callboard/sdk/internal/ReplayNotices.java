@@ -94,8 +94,8 @@ final class ReplayNotices {
   }
 
   private static String describeRenamed(String subject, String field) {
-    String finding = subject + " has the field \"" + field + "\", which its type no longer reads, and lacks another field";
-    return finding + "; if you have renamed the field, read the old name too, for example with @JsonAlias";
+    String finding = subject + " has the field \"" + field + "\", which its type no longer reads";
+    return finding + "; if you have renamed or removed the field, read the old name too, for example with @JsonAlias";
   }
 
   void unstableDefault(String subject, String field) {

@@ -192,7 +192,10 @@ public final class WorkflowExecution {
           : onRenamed("the stored result of the operation \"" + name + "\"");
       // A reply often has further fields, and omits empty ones.
       Consumer<String> onMaybeRenamed = request.hasCall() || request.hasChild() ? onIgnored("the result of a call or a child") : onRenamed;
-      return codec instanceof JsonCodec<T> json ? json.decodeResult(value, onRenamed, onMaybeRenamed) : codec.decode(value);
+      if (!(codec instanceof JsonCodec<T> json)) {
+        return codec.decode(value);
+      }
+      return request.hasStep() ? json.decodeStepResult(value, onRenamed) : json.decodeResult(value, onRenamed, onMaybeRenamed);
     } catch (RuntimeException e) {
       if (request.hasStep()) {
         // A handler would take this exception for a failure of the step, which has succeeded.

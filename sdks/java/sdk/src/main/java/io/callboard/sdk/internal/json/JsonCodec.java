@@ -215,7 +215,7 @@ public final class JsonCodec<T> implements Codec<T> {
   }
 
   /**
-   * Decodes a signal, or the result of a step, a call or a child. Only a value with unknown fields is inspected further.
+   * Decodes a signal, a checkpoint, or the result of a call or a child. Only a value with unknown fields is inspected further.
    *
    * @param payload the bytes
    * @param onRenamed receives the old name of a field that a deploy has probably renamed
@@ -223,7 +223,18 @@ public final class JsonCodec<T> implements Codec<T> {
    * @return the value
    */
   public T decodeResult(Payload payload, Consumer<String> onRenamed, Consumer<String> onMaybeRenamed) {
-    return decode(payload, reader, onRenamed, onMaybeRenamed);
+    return decode(payload, reader, false, onRenamed, onMaybeRenamed);
+  }
+
+  /**
+   * Decodes the result of a step. After a rollback, old code would lose a new field when it passes the result on.
+   *
+   * @param payload the bytes
+   * @param onUnread receives the name of a field that a deploy has renamed or removed
+   * @return the value
+   */
+  public T decodeStepResult(Payload payload, Consumer<String> onUnread) {
+    return decode(payload, reader, true, onUnread, onUnread);
   }
 
   /**
@@ -234,15 +245,17 @@ public final class JsonCodec<T> implements Codec<T> {
    * @return the value
    */
   public T decodeArgument(Payload payload, Consumer<String> onRenamed) {
-    return decode(payload, arguments, onRenamed, onRenamed);
+    return decode(payload, arguments, false, onRenamed, onRenamed);
   }
 
-  private T decode(Payload payload, ObjectReader with, Consumer<String> onRenamed, Consumer<String> onMaybeRenamed) {
+  private T decode(Payload payload, ObjectReader with, boolean countsRemoved, Consumer<String> onRenamed, Consumer<String> onMaybeRenamed) {
     UnknownFieldCollector unknown = new UnknownFieldCollector();
     T value = decode(payload, with.withHandler(unknown));
     Map<String, Boolean> renamed;
     try {
-      renamed = unknown.names.isEmpty() ? Map.of() : RenamedFields.find(tree(payload), tree(withRepeatableSets(value, write(value))), unknown.names);
+      renamed = unknown.names.isEmpty()
+          ? Map.of()
+          : RenamedFields.find(tree(payload), tree(withRepeatableSets(value, write(value))), unknown.names, countsRemoved);
     } catch (IOException | RuntimeException | StackOverflowError notEncodable) {
       // A getter may fail without the missing field, but a warning must not block the run.
       return value;

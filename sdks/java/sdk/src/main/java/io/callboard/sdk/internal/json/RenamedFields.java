@@ -10,7 +10,14 @@ final class RenamedFields {
   /** Limits the notices about one value. */
   private static final int FIELDS_MAX = 32;
 
-  private RenamedFields() {}
+  private final Map<String, Collection<Object>> unknown;
+  private final boolean countsRemoved;
+  private final Map<String, Boolean> found = new LinkedHashMap<>();
+
+  private RenamedFields(Map<String, Collection<Object>> unknown, boolean countsRemoved) {
+    this.unknown = unknown;
+    this.countsRemoved = countsRemoved;
+  }
 
   /**
    * Returns the unknown fields that have a value, and whose objects lack another field. The value is false if the encoder
@@ -18,24 +25,25 @@ final class RenamedFields {
    *
    * @param current the stored value after decoding and encoding it
    * @param unknown the names that the decoder has skipped, at any depth, each with the properties of its class
+   * @param countsRemoved true if an object need not lack another field
    */
-  static Map<String, Boolean> find(JsonNode stored, JsonNode current, Map<String, Collection<Object>> unknown) {
-    Map<String, Boolean> found = new LinkedHashMap<>();
-    collect(stored, current, unknown, found);
-    return found;
+  static Map<String, Boolean> find(JsonNode stored, JsonNode current, Map<String, Collection<Object>> unknown, boolean countsRemoved) {
+    RenamedFields search = new RenamedFields(unknown, countsRemoved);
+    search.collect(stored, current);
+    return search.found;
   }
 
-  private static void collect(JsonNode stored, JsonNode current, Map<String, Collection<Object>> unknown, Map<String, Boolean> found) {
+  private void collect(JsonNode stored, JsonNode current) {
     for (int i = 0; stored.isArray() && i < stored.size(); i++) {
-      collect(stored.get(i), current.path(i), unknown, found);
+      collect(stored.get(i), current.path(i));
     }
     boolean lacksField = current.properties().stream().anyMatch(field -> !stored.has(field.getKey()));
     for (Map.Entry<String, JsonNode> field : stored.properties()) {
       String name = field.getKey();
       if (current.has(name)) {
-        collect(field.getValue(), current.get(name), unknown, found);
+        collect(field.getValue(), current.get(name));
       } else if (unknown.containsKey(name) && isLost(field.getValue(), stored, current) && found.size() < FIELDS_MAX) {
-        if (lacksField || unknown.get(name).stream().anyMatch(property -> !stored.has(property.toString()))) {
+        if (countsRemoved || lacksField || unknown.get(name).stream().anyMatch(property -> !stored.has(property.toString()))) {
           found.merge(name, lacksField, Boolean::logicalOr);
         }
       }
