@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sort"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -52,6 +53,8 @@ func fill(total *int) { *total = 42 }
 
 // shop belongs to the host, so its fields are the outside world.
 type shop struct{ sold int }
+
+func (s *shop) price(b *basket) { b.Total = s.sold }
 
 func (s *shop) sell(wf *workflow, _ basket) error {
 	same := s
@@ -100,6 +103,31 @@ var lostAssignments = map[string]sourceCase{
 		var total int
 		_ = inStep(wf, "price", func() { fill(&total) })
 		return send(wf, "charge", total)
+	}},
+	"an element of a loop": {`assigns the variable "it"`, func(wf *workflow, _ basket) error {
+		baskets := []*basket{{}}
+		for _, it := range baskets {
+			_ = inStep(wf, "price", func() { it.Total = 42 })
+		}
+		return send(wf, "charge", baskets[0].Total)
+	}},
+	"an atomic counter": {`assigns the variable "sent"`, func(wf *workflow, _ basket) error {
+		var sent atomic.Int64
+		_ = inStep(wf, "send", func() { sent.Add(1) })
+		return send(wf, "report", sent.Load())
+	}},
+	"an argument of an interface": {`assigns the variable "own"`, func(wf *workflow, _ basket) error {
+		own := new(basket)
+		var service interface{ price(*basket) } = new(shop)
+		_ = inStep(wf, "price", func() { service.price(own) })
+		return send(wf, "charge", own.Total)
+	}},
+	"an element that only the step uses": {"", func(wf *workflow, _ basket) error {
+		baskets := []*basket{{}}
+		for _, it := range baskets {
+			_ = inStep(wf, "price", func() { it.Total = 42 })
+		}
+		return nil
 	}},
 	"only the step uses it": {"", func(wf *workflow, _ basket) error {
 		attempts := 0

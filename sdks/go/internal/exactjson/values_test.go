@@ -198,3 +198,16 @@ func TestTheErrorForALocalTimeAsAMapKeySaysWhatToDo(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func TestALocalTimeIsStoredWithItsZone(t *testing.T) {
+	berlin, err := time.LoadLocation("Europe/Berlin")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func(local *time.Location) { time.Local = local }(time.Local)
+	time.Local = berlin
+	at := time.Date(2027, 1, 4, 9, 0, 0, 0, time.Local)
+	if zones := Zones([]byte(`"2027-01-04T09:00:00+01:00"`), at, reflect.TypeOf(at)); zones != "Europe%2FBerlin=26" {
+		t.Errorf("the zones are %q", zones)
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"net/url"
+	"os"
 	"reflect"
 	"regexp"
 	"slices"
@@ -100,9 +101,19 @@ func loadLocation(name string) (*time.Location, error) {
 	return location, err
 }
 
+// systemZone returns the name of the zone that applies without the variable TZ, or an empty text.
+var systemZone = sync.OnceValue(func() string {
+	target, _ := os.Readlink("/etc/localtime")
+	_, name, _ := strings.Cut(target, "zoneinfo/")
+	return name
+})
+
 func writeZoned(enc *jsontext.Encoder, at time.Time) error {
 	name := at.Location().String()
-	if name == "" || name == "UTC" || at.Location() == time.Local { // each host has its own local zone
+	if name == "Local" { // another host may have another local zone
+		name = systemZone()
+	}
+	if name == "" || name == "UTC" {
 		return errors.ErrUnsupported
 	}
 	start, end := at.ZoneBounds()

@@ -17,7 +17,10 @@ const (
 )
 
 // writesThrough matches the functions that write to the pointers that they receive.
-var writesThrough = regexp.MustCompile(`^(Unmarshal|Decode|Scan|Sscan|Fscan|Read|Get|Select|Find|First|Load|Store|Add)`)
+var writesThrough = regexp.MustCompile(`^(Unmarshal|Decode|Scan|Sscan|Fscan|Fprint|Read|Get|Select|Find|First|Load|Store|Add)`)
+
+// changesHolder matches the methods that change a value of a [holderType].
+var changesHolder = regexp.MustCompile(`^(Add|Store|Swap|CompareAnd|LoadOr|LoadAnd|Delete|Write|Reset)`)
 
 // findLostAssignment describes a variable that the step of an operation assigns and that other code reads, if there is one.
 func findLostAssignment(f *function, operation *ast.CallExpr) string {
@@ -33,7 +36,7 @@ func findLostAssignment(f *function, operation *ast.CallExpr) string {
 		code := withCallees(f, step)
 		for _, body := range code {
 			for node := range ast.Preorder(body) {
-				for _, target := range targetsOf(f.program, node, 0) {
+				for _, target := range append(targetsOf(f.program, node, 0), changedHolders(f, node)...) {
 					if variable := f.owner(target); variable != nil && isLost(f, variable, target, code) {
 						return describeLoss(f, variable, target)
 					}
@@ -42,6 +45,13 @@ func findLostAssignment(f *function, operation *ast.CallExpr) string {
 		}
 	}
 	return ""
+}
+
+func changedHolders(f *function, node ast.Node) []ast.Expr {
+	if method, ok := node.(*ast.SelectorExpr); ok && f.holders[f.variable(method.X)] && changesHolder.MatchString(method.Sel.Name) {
+		return []ast.Expr{method}
+	}
+	return nil
 }
 
 func describeLoss(f *function, variable *types.Var, target ast.Expr) string {
@@ -86,8 +96,10 @@ func targetsOf(p *program, node ast.Node, depth int) (targets []ast.Expr) {
 	if !ok {
 		return targets
 	}
-	if callee := p.target(call); p.declarations[callee] != nil {
-		if method, ok := call.Fun.(*ast.SelectorExpr); ok && changes(p, callee, receiverIndex, depth) {
+	callees := p.implementations(p.target(call))
+	for _, callee := range callees {
+		// The value behind an interface is usually a service.
+		if method, ok := call.Fun.(*ast.SelectorExpr); ok && callee == p.target(call) && changes(p, callee, receiverIndex, depth) {
 			targets = append(targets, method)
 		}
 		for i, argument := range call.Args {
@@ -95,6 +107,8 @@ func targetsOf(p *program, node ast.Node, depth int) (targets []ast.Expr) {
 				targets = append(targets, &ast.StarExpr{Star: argument.Pos(), X: argument})
 			}
 		}
+	}
+	if len(callees) > 0 {
 		return targets
 	}
 	importPath, name := p.callee(call)
@@ -155,10 +169,19 @@ func isLost(f *function, variable *types.Var, target ast.Expr, code []*ast.FuncL
 	if f.isParameter(variable) && (f.variable(target) == nil || variable.Kind() == types.ResultVar) {
 		return true
 	}
-	for node := range ast.Preorder(f.node) {
-		if name, ok := node.(*ast.Ident); ok && f.info.Uses[name] == variable && !isInside(name.Pos()) {
+	isUsed := func(variable *types.Var, after token.Pos) bool {
+		for node := range ast.Preorder(f.node) {
+			if name, ok := node.(*ast.Ident); ok && f.info.Uses[name] == variable && name.Pos() >= after && !isInside(name.Pos()) {
+				return true
+			}
+		}
+		return false
+	}
+	// A write through a pointer also changes the value from which that pointer was taken.
+	for source := f.sources[variable]; source != nil && f.variable(target) == nil; source = f.sources[f.owner(source)] {
+		if isUsed(f.owner(source), source.End()) {
 			return true
 		}
 	}
-	return false
+	return isUsed(variable, token.NoPos)
 }

@@ -3,10 +3,14 @@ package sourcecheck
 import (
 	"go/ast"
 	"go/types"
+	"regexp"
 	"slices"
 
 	"callboard.invalid/callboard/internal/branches"
 )
+
+// holderType matches the type or the creation of a value that only holds data. The loader does not know these types.
+var holderType = regexp.MustCompile(`^(&|new\()?(atomic\.[A-Z]\w+|sync\.Map|strings\.Builder|bytes\.Buffer)([{\[)]|$)`)
 
 // function is an outermost function that receives a workflow's handle. A replay creates its variables again.
 type function struct {
@@ -15,9 +19,11 @@ type function struct {
 	receiver *ast.FieldList // if it belongs to this execution, and not to the whole host
 	header   *ast.FuncType
 	closures map[*types.Var]*ast.FuncLit
-	steps    map[*ast.FuncLit]bool // the bodies of steps and compensations
-	aliases  map[*types.Var]bool   // the variables that refer to an object of the host, such as a service
-	inMaps   []*ast.FuncLit        // stored in a map, like the branches of a race
+	steps    map[*ast.FuncLit]bool   // the bodies of steps and compensations
+	aliases  map[*types.Var]bool     // the variables that refer to an object of the host, such as a service
+	sources  map[*types.Var]ast.Expr // for a pointer, a slice or a map, the expression from which it was taken
+	holders  map[*types.Var]bool     // the variables of the library types that only hold data
+	inMaps   []*ast.FuncLit          // stored in a map, like the branches of a race
 }
 
 // workflowFunction returns nil for any other node.
@@ -46,11 +52,11 @@ func (f *function) findClosures() {
 	f.closures = map[*types.Var]*ast.FuncLit{}
 	f.aliases = map[*types.Var]bool{}
 	f.steps = map[*ast.FuncLit]bool{}
+	f.sources = map[*types.Var]ast.Expr{}
+	f.holders = map[*types.Var]bool{}
 	for node := range ast.Preorder(f.node) {
 		for _, it := range assignmentsOf(node) {
-			if variable, source := f.variable(it.target), f.owner(it.value); variable != nil && source != nil && isReference(variable.Type()) {
-				f.aliases[variable] = !f.owns(source) || f.aliases[source]
-			}
+			f.addOrigin(it.target, it.value)
 			literal, isLiteral := it.value.(*ast.FuncLit)
 			if variable := f.variable(it.target); isLiteral && variable != nil {
 				f.closures[variable] = literal
@@ -59,12 +65,33 @@ func (f *function) findClosures() {
 			}
 		}
 		switch node := node.(type) {
+		case *ast.RangeStmt:
+			f.addOrigin(node.Value, node.X)
+		case *ast.ValueSpec:
+			for _, name := range node.Names {
+				f.addOrigin(name, node.Type)
+			}
 		case *ast.FuncLit:
 			f.steps[node] = f.steps[node] || f.takes(node.Type, "StepContext")
 		case *ast.CallExpr:
 			for _, body := range f.wrappedBodies(node) {
 				f.steps[body] = true
 			}
+		}
+	}
+}
+
+// addOrigin records the value or the type from which a variable comes.
+func (f *function) addOrigin(target, origin ast.Expr) {
+	variable := f.variable(target)
+	if variable == nil || origin == nil {
+		return
+	}
+	f.holders[variable] = f.holders[variable] || holderType.MatchString(types.ExprString(origin))
+	if source := f.owner(origin); source != nil && isReference(variable.Type()) {
+		f.aliases[variable] = !f.owns(source) || f.aliases[source]
+		if source.Pos() < variable.Pos() {
+			f.sources[variable] = origin
 		}
 	}
 }

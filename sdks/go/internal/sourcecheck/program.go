@@ -117,6 +117,27 @@ func (p *program) target(call *ast.CallExpr) *types.Func {
 	return p.declared(name)
 }
 
+// implementations returns a function of the program itself, or the program's methods that an interface's method may call.
+func (p *program) implementations(function *types.Func) (found []*types.Func) {
+	if p.declarations[function] != nil {
+		return []*types.Func{function}
+	}
+	if function == nil || function.Signature().Recv() == nil {
+		return nil
+	}
+	contract, isInterface := underlying(function.Signature().Recv().Type()).(*types.Interface)
+	for object := range p.declarations {
+		method, _ := object.(*types.Func)
+		if !isInterface || method == nil || method.Name() != function.Name() || method.Signature().Recv() == nil {
+			continue
+		}
+		if types.Implements(types.NewPointer(pointee(method.Signature().Recv().Type())), contract) {
+			found = append(found, method)
+		}
+	}
+	return found
+}
+
 // isStepMethod reports whether an expression is a method that can be the body of a step.
 func (p *program) isStepMethod(method *ast.SelectorExpr) bool {
 	declaration := p.declarations[p.declared(method.Sel)]
