@@ -77,6 +77,37 @@ const FUNCTIONS: Record<string, [run: (wf: Workflow) => Promise<unknown>, warnin
     },
     /^ARGUMENTS_CHANGED: The step "add" assigns the variable "order"/,
   ],
+  "an instance that a method changes": [
+    async (wf) => {
+      const cart = new (class {
+        items: string[] = [];
+        put(item: string): void {
+          this.items.push(item);
+        }
+      })();
+      await wf.step("add", () => cart.put("tea"));
+    },
+    /^ARGUMENTS_CHANGED: The step "add" captures "cart"/,
+  ],
+  "a random value in a local function": [
+    async (wf) => {
+      const key = randomUUID();
+      const post = (path: string): string => `${path}/${key}`;
+      await wf.step("hold", () => post("reserve"));
+    },
+    /^ARGUMENTS_CHANGED: .*"hold" has captured other values/,
+  ],
+  "a variable that a failing step assigns": [
+    async (wf) => {
+      let stage = "none";
+      const charge = (): never => {
+        stage = "charged";
+        throw new Error("declined");
+      };
+      await wf.step("charge", charge, { retry: { attempts: 1 } }).catch(() => stage);
+    },
+    /^ARGUMENTS_CHANGED: The step "charge" assigns the variable "stage"/,
+  ],
   "a list that the function extends": [
     async (wf) => {
       const items = ["tea"];

@@ -3,6 +3,7 @@
  * sample of its steps, unless the node replays after every operation.
  */
 import { createHash } from "node:crypto";
+import { types } from "node:util";
 
 import type { Code, Variables } from "./closures.js";
 import { readClosure } from "./closures.js";
@@ -94,21 +95,20 @@ class Captured {
   readonly #requested: Variables;
   readonly #contents: Map<string, string>;
 
-  /** Ignores the variables outside the workflow's function, such as the counters of a test. */
   constructor(body: Code, source: string, workflow: Code) {
     this.#body = body;
-    this.#source = source;
-    const used = new Set(source.match(IDENTIFIER));
-    const visible = readClosure(body, (name) => used.has(name));
-    const outer = visible.size === 0 ? visible : readClosure(workflow, (name) => visible.has(name));
-    this.#requested = new Map([...visible].filter(([name]) => !outer.has(name)));
+    const own = ownVariables(body, source, workflow);
+    // A function that is declared inside the workflow shares its variables.
+    const helpers = [...own.values()].filter((it): it is Code => typeof it === "function" && String(workflow).includes(String(it)));
+    this.#source = [source, ...helpers.map(String)].join("\n");
+    this.#requested = new Map([...helpers.flatMap((it) => [...ownVariables(it, String(it), workflow)]), ...own]);
     this.#contents = new Map([...this.#requested.keys()].map((name) => [name, this.#contentOf(name)]));
   }
 
   /** Returns the value for `StepOperation.captured`. A deploy that adds a variable or a field changes only its shape. */
   describe(): string {
     const contents = [...this.#contents.values()];
-    const shape = [...this.#requested].map(([name, value]) => [name, isPlainObject(value) ? Object.keys(value) : []]);
+    const shape = [...this.#requested].map(([name, value]) => [name, isPlainObject(value) || isRecord(value) ? Object.keys(value) : []]);
     return contents.some((it) => it !== "") ? `${digest(shape)}:${digest(contents)}` : "";
   }
 
@@ -142,7 +142,9 @@ class Captured {
   #contentOf(name: string): string {
     const value = this.#requested.get(name);
     const fields = [...this.#source.matchAll(new RegExp(String.raw`${patternOf(name)}(?:\??\.([\w$]+))?`, "g"))].map((match) => match[1]);
-    const isPartial = isPlainObject(value) && fields.every((field) => field !== undefined);
+    // A method can use any field.
+    const isField = (field?: string): boolean => field !== undefined && (isPlainObject(value) || (isRecord(value) && Object.hasOwn(value, field)));
+    const isPartial = fields.length > 0 && fields.every(isField);
     return contentOf(isPartial ? fields.map((field) => Object.getOwnPropertyDescriptor(value, String(field))?.value) : value);
   }
 
@@ -157,6 +159,14 @@ class Captured {
   }
 }
 
+/** Ignores the variables outside the workflow's function, such as the counters of a test. */
+function ownVariables(code: Code, source: string, workflow: Code): Variables {
+  const used = new Set(source.match(IDENTIFIER));
+  const visible = readClosure(code, (name) => used.has(name));
+  const outer = visible.size === 0 ? visible : readClosure(workflow, (name) => visible.has(name));
+  return new Map([...visible].filter(([name]) => !outer.has(name)));
+}
+
 function patternOf(name: string): string {
   return String.raw`(?<![\w$]|[^.]\.)${name.replaceAll("$", "\\$")}(?![\w$])`;
 }
@@ -165,7 +175,17 @@ function isPlainObject(value: unknown): value is object {
   return typeof value === "object" && value !== null && [Object.prototype, null].includes(Object.getPrototypeOf(value));
 }
 
-/** Describes plain data. It leaves out functions and the instances of classes, such as the client of a database. */
+/** Returns true for an instance whose fields are all public data. The client of a database has other fields. */
+function isRecord(value: unknown): value is object {
+  const isData = (it: unknown): boolean =>
+    Object(it) !== it || isPlainObject(it) || [Array, Date, Map, Set].some((type) => it instanceof type);
+  if (Object.prototype.toString.call(value) !== "[object Object]" || types.isProxy(value)) {
+    return false;
+  }
+  return Object.entries(Object.getOwnPropertyDescriptors(value)).every(([key, field]) => !key.startsWith("_") && isData(field.value));
+}
+
+/** Describes plain data. It leaves out functions and services. */
 function contentOf(root: unknown): string {
   const parts: string[] = [];
   const values = [root];
@@ -188,7 +208,7 @@ function* partsOf(value: unknown): Iterable<unknown> {
   if (Array.isArray(value) || value instanceof Set || value instanceof Map) {
     yield Array.isArray(value) ? value.length : value.size;
     yield* value;
-  } else if (isPlainObject(value)) {
+  } else if (isPlainObject(value) || isRecord(value)) {
     for (const key of Object.keys(value)) {
       yield Object.getOwnPropertyDescriptor(value, key)?.value;
     }
