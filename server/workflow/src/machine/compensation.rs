@@ -132,11 +132,19 @@ pub(super) fn missing(operation: &str) -> Box<Blocked> {
 }
 
 /// An SDK raises an exception for a missing `undo` too, so the node cannot tell that from a bug in it.
-pub(super) fn raised(operation: &str, exception: Option<Failure>) -> Box<Blocked> {
-    let message = format!(
+pub(super) fn raised(
+    history: &History,
+    operation: &str,
+    exception: Option<Failure>,
+) -> Box<Blocked> {
+    let mut message = format!(
         "the operation {operation:?} must be compensated, but its `undo` is missing or has raised an exception; deploy \
-         corrected code. The `undo` of a call or a child must return a call, and not perform it"
+         corrected code"
     );
+    if history.get(operation).is_none_or(|it| it.kind != Kind::Step) {
+        message
+            .push_str(". The `undo` of a call or a child must return a call, and not perform it");
+    }
     Box::new(Blocked { message, exception, ..*missing(operation) })
 }
 

@@ -28,7 +28,11 @@ pub(super) fn end_of(
                 && execution.history.is_replayed()
                 && let Some(undo) = execution.history.undo.next() =>
         {
-            return End::Blocked(compensation::raised(&undo.of, blocked.exception));
+            return End::Blocked(compensation::raised(
+                &execution.history,
+                &undo.of,
+                blocked.exception,
+            ));
         }
         Err(Ok(End::Lost(cause))) if cause.metadata.contains_key(DISCONNECTED_ENTRY) => {
             return End::Crashed(execution.busy_ms(cx.now.tick));
