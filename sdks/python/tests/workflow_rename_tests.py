@@ -147,7 +147,8 @@ async def a_removed_field_of_a_result_is_reported() -> None:
 
         return workflow(flow)
 
-    async with TestNode(typed(make_dataclass("Quote", [("amount", int), ("currency", str)]))) as node:
+    newer = make_dataclass("Quote", [("amount", int), ("currency", str)])
+    async with TestNode(typed(newer)) as node:
         run = WorkflowDef[Any, None]("flow").ref(node.client, "r")
         await run.start(None)
         await node.settle()

@@ -184,7 +184,7 @@ impl WorkflowActor {
 }
 
 fn decode_source(log: LogResult) -> Result<ForkSource, String> {
-    let state = log.state.map(|it| serde_json::from_slice::<RunState>(&it.data)).transpose();
+    let state = log.state.map(|it| serde_json::from_slice::<Box<RunState>>(&it.data)).transpose();
     let state = state.map_err(|error| format!("its state: {error}"))?.unwrap_or_default();
     Ok(ForkSource { state, journal: decode(log.entries)? })
 }

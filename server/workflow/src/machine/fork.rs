@@ -22,7 +22,7 @@ use crate::{
 #[derive(Debug)]
 pub struct ForkSource {
     /// Its state. Read it before the journal, so that an operation that ends meanwhile is not missed.
-    pub state: RunState,
+    pub state: Box<RunState>,
     /// Its journal.
     pub journal: Vec<Entry>,
 }

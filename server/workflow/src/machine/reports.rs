@@ -28,7 +28,7 @@ pub(super) fn after_stop(report: StepReport) -> StepReport {
     }
 }
 
-/// A body that its host has aborted may have returned before its work was done. Repeating it is cheap if it has a checkpoint,
+/// A body that its host has aborted may have returned before its work was done. Repeating it is cheap with a checkpoint,
 /// and a compensation must be safe to repeat. Any other body may have ignored the abort, and completed its effect.
 pub(super) fn after_abort(
     cx: &mut Context<'_>,

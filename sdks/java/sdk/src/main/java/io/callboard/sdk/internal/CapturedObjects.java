@@ -104,7 +104,7 @@ final class CapturedObjects {
     }
   }
 
-  /** Reflection boxes a primitive anew for each read. */
+  /** Reflection boxes a primitive again for each read. */
   private static Object identityOf(Object field) {
     boolean isScalar = field instanceof Number || field instanceof Boolean || field instanceof Character || field instanceof String;
     return isScalar ? field.toString() : System.identityHashCode(field);
