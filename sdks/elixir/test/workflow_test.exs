@@ -49,8 +49,11 @@ defmodule Callboard.WorkflowTest do
     end
 
     def run(wf, "random") do
-      for {name, id} <- [same: 7, other: System.unique_integer()],
-          do: step!(wf, name, fn -> id end)
+      client = %{connection: self(), opened_at: System.unique_integer()}
+      same = %{day: ~D[2027-01-04], tags: MapSet.new([:a]), iodata: ["a" | "b"]}
+      step!(wf, :same, fn -> is_map(client) and is_map(same) and wf.id end)
+      order = %{lines: [%{"id" => System.unique_integer()}]}
+      step!(wf, :other, fn -> order end)
 
       notify({:running, self()})
       signal!(wf, :approved)

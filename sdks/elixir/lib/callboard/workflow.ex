@@ -17,7 +17,8 @@ defmodule Callboard.Workflow do
   """
 
   alias Callboard.{Definition, JSON, Milliseconds, Request, ResumableStream, StreamWriter}
-  alias Callboard.Workflow.{Arguments, Attempt, Execution, Outcome, Race, StepResult, Undo}
+  alias Callboard.Workflow.{Arguments, Attempt, Captured, Execution}
+  alias Callboard.Workflow.{Outcome, Race, StepResult, Undo}
 
   @shutdown 5_000
   @status_bytes_max 16 * 1024
@@ -84,7 +85,7 @@ defmodule Callboard.Workflow do
 
     step = Definition.manifest(settings, [:retry, :timeout, :limit])
     step = if own[:args], do: Map.put(step, :arguments, Arguments.digest!(args)), else: step
-    step = Map.merge(step, Arguments.captured(body))
+    step = Map.merge(step, Captured.describe(body))
     undo = own[:undo] && (&undo_step(wf, &1, own))
     full_name = "#{wf.prefix}#{name}"
     label = "the step #{inspect(full_name)} of the run #{inspect(wf.id)}"

@@ -8,19 +8,6 @@ defmodule Callboard.Workflow.Arguments do
   @spec digest!([term()]) :: String.t()
   def digest!(arguments), do: Base.encode16(:crypto.hash(:sha256, JSON.encode(tree(arguments))))
 
-  # Returns the field "captured" of a step's request. Maps and lists are left out, because they can
-  # be large.
-  @spec captured(function()) :: %{optional(:captured) => String.t()}
-  def captured(body) do
-    {:env, env} = Function.info(body, :env)
-
-    # The variables have no names, and the compiler decides their order.
-    case Enum.filter(env, &(is_number(&1) or is_atom(&1) or is_binary(&1))) do
-      [] -> %{}
-      values -> %{captured: "#{length(env)}:#{digest!(Enum.sort(values))}"}
-    end
-  end
-
   defp tree(term) when is_number(term) or is_atom(term), do: term
   defp tree(term) when is_binary(term), do: %{binary: Base.encode64(term)}
   defp tree(term) when is_list(term), do: Enum.map(term, &tree/1)
