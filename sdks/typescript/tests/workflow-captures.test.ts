@@ -1,6 +1,6 @@
 /** Tests the warnings about the variables that a step captures, and about the fields that a schema drops. */
 import assert from "node:assert/strict";
-import { randomUUID } from "node:crypto";
+import { randomBytes, randomUUID } from "node:crypto";
 import { after, test } from "node:test";
 
 import type { Workflow } from "@callboard/sdk";
@@ -27,12 +27,12 @@ function inStep<A>(wf: Workflow, name: string, code: (argument: A) => unknown, .
 const FUNCTIONS: Record<string, [run: (wf: Workflow) => Promise<unknown>, warning: RegExp]> = {
   "a random value": [
     (wf) => {
-      const key = randomUUID();
+      const key = randomBytes(8).toString("hex");
       return wf.step("hold", () => key);
     },
     /^ARGUMENTS_CHANGED: .*"hold" has captured other values/,
   ],
-  "a random value in the arguments of a wrapper": [(wf) => inStep(wf, "hold", ({ key }) => key, { key: randomUUID() }), /^ARGUMENTS_CHANGED: .*"hold" has captured other values/],
+  "a random value in the arguments of a wrapper": [(wf) => inStep(wf, "hold", ({ key }) => key, { key: randomBytes(8).toString("hex") }), /^ARGUMENTS_CHANGED: .*"hold" has captured other values/],
   "an object that a wrapper's function changes": [(wf) => inStep(wf, "enrich", (order) => (order.zip = 1), { zip: 0 }), /^ARGUMENTS_CHANGED: The step "enrich" captures "args"/],
   "a field that the step assigns": [
     (wf) => new (class {
@@ -60,7 +60,19 @@ const FUNCTIONS: Record<string, [run: (wf: Workflow) => Promise<unknown>, warnin
     },
     /^NATIVE_CLOCK: The function calls Date.now at workflow-captures.test.[jt]s:\d+/,
   ],
-  "nothing but the clock": [(wf) => wf.step("read", () => Date.now()), /^$/],
+  "a new date": [async () => new Date().toISOString(), /^NATIVE_CLOCK: The function calls new Date\(\) at workflow-captures.test.[jt]s:\d+/],
+  "nothing but a random number": [async () => Math.random(), /^NATIVE_RANDOM: The function calls Math.random at workflow-captures/],
+  "nothing but an id": [async () => randomUUID(), /^NATIVE_RANDOM: The function calls randomUUID at workflow-captures/],
+  "nothing but a global id": [async () => crypto.randomUUID(), /^NATIVE_RANDOM: The function calls randomUUID at workflow-captures/],
+  "nothing but the clock": [(wf) => wf.step("read", () => [Date.now(), Math.random(), randomUUID()]), /^$/],
+  "a date that a step has read": [
+    async (wf) => {
+      const day = new Date(await wf.step("read", () => new Date()));
+      assert.ok(day instanceof Date && z.date().safeParse(day).success);
+      return wf.step("print", () => day.constructor === Date || assert.fail("the step sees another class"));
+    },
+    /^$/,
+  ],
   "a variable that the step assigns": [
     async (wf) => {
       let id: string | undefined;
@@ -91,7 +103,7 @@ const FUNCTIONS: Record<string, [run: (wf: Workflow) => Promise<unknown>, warnin
   ],
   "a random value in a local function": [
     async (wf) => {
-      const key = randomUUID();
+      const key = randomBytes(8).toString("hex");
       const post = (path: string): string => `${path}/${key}`;
       await wf.step("hold", () => post("reserve"));
     },

@@ -49,7 +49,7 @@ export function bindAll(entry: string, { actors = [], workflows: defs = [], stre
       throw new TypeError(`The workflow "${def.type}" has the name of another workflow or actor type; rename one of them.`);
     }
     workflows.set(def.type, def);
-    watchForeignWaits();
+    watchForeignWaits(def.run);
   }
   const streams = new Map<string, StreamType>();
   for (const stream of streamTypes) {

@@ -3,6 +3,7 @@ import type { ForeignWait } from "../gen/callboard/host/v1/workflow_pb.js";
 import { callSite } from "./call-site.js";
 import { NativeRaces } from "./native-races.js";
 import { UnreadExceptions } from "./unread-exceptions.js";
+import { UnstableValues } from "./unstable-values.js";
 
 /** The execution, as its branches see it. */
 export interface BranchObserver {
@@ -26,8 +27,6 @@ const { setImmediate } = globalThis;
 
 /** How many `setImmediate` calls of the function may hold back one event. A loop that polls would hold it for ever. */
 const YIELDS_MAX = 10_000;
-/** How many calls of `Date.now` in one execution are checked, because each check takes a stack trace. */
-const CLOCK_CHECKS_MAX = 100;
 const ADVICE = "A replay cannot repeat it. Use wf.sleep, wf.race or an operation's timeout instead of a timer, and move I/O into a step.";
 
 /** Counts the iterations of the event loop in which events were handed over. All executions share one immediate for it. */
@@ -51,7 +50,6 @@ export class Branches {
   #stalled = 0;
   #yielding = 0;
   #yields = 0;
-  #clockReads = 0;
   #iteration = -1;
   #waits: Set<NativeWait> | undefined;
   /** The native wait that has ended since the last event. */
@@ -62,6 +60,7 @@ export class Branches {
   #raced: string | undefined;
   #races: NativeRaces | undefined;
   #unread: UnreadExceptions | undefined;
+  #unstableValues: UnstableValues | undefined;
   #warnings: Set<string> | undefined;
 
   constructor(observer: BranchObserver) {
@@ -78,6 +77,10 @@ export class Branches {
 
   get unread(): UnreadExceptions {
     return (this.#unread ??= new UnreadExceptions(this));
+  }
+
+  get unstableValues(): UnstableValues {
+    return (this.#unstableValues ??= new UnstableValues(this));
   }
 
   /** True if a branch has thrown while nothing awaited it. */
@@ -205,14 +208,6 @@ export class Branches {
     const unknown = hasOperations ? undefined : { description: "a promise that is not an operation", uncertain: false };
     const wait = waits.find(({ uncertain }) => !uncertain) ?? waits[0] ?? unknown;
     return wait && { $typeName: "callboard.host.v1.ForeignWait", ...wait };
-  }
-
-  /** Warns if the application's own code reads the clock. Loggers and tracers read it too. */
-  checkClock(): void {
-    const site = ++this.#clockReads > CLOCK_CHECKS_MAX ? undefined : callSite();
-    if (site?.isOfLibrary === false) {
-      this.warn("NATIVE_CLOCK", `The function calls Date.now${site.place}, which has another value in a replay. Use wf.now, or move the call into a step.`);
-    }
   }
 
   /** Sends the first warning of each kind. */

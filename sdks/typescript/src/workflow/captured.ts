@@ -178,7 +178,7 @@ function isPlainObject(value: unknown): value is object {
 /** Returns true for an instance whose fields are all public data. The client of a database has other fields. */
 function isRecord(value: unknown): value is object {
   const isData = (it: unknown): boolean =>
-    Object(it) !== it || isPlainObject(it) || [Array, Date, Map, Set].some((type) => it instanceof type);
+    Object(it) !== it || isPlainObject(it) || types.isDate(it) || [Array, Map, Set].some((type) => it instanceof type);
   if (Object.prototype.toString.call(value) !== "[object Object]" || types.isProxy(value)) {
     return false;
   }
@@ -191,7 +191,7 @@ function contentOf(root: unknown): string {
   const values = [root];
   for (let i = 0; i < values.length; i++) {
     const value = values[i];
-    if (value instanceof Date || ["string", "number", "bigint", "boolean"].includes(typeof value)) {
+    if (types.isDate(value) || ["string", "number", "bigint", "boolean"].includes(typeof value)) {
       parts.push(`${i}=${String(value?.valueOf())}`);
     }
     for (const part of partsOf(value)) {

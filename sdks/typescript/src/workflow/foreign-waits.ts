@@ -1,21 +1,31 @@
 /**
- * Wraps the runtime's timers, clock, `fetch` and races, so that an execution learns when its function uses them. For all other
- * code, they behave as before. An async hook would need no wrappers, but would slow down every promise.
+ * Wraps the runtime's timers, clock, random values, `fetch` and races, so that an execution learns when its function uses them.
+ * For all other code, they behave as before. An async hook would need no wrappers, but would slow down every promise.
  */
+import crypto from "node:crypto";
 import modules from "node:module";
 import timers from "node:timers";
 import timerPromises from "node:timers/promises";
 
 import { currentOrigin, runOutside } from "../turn/unawaited-errors.js";
 import type { Branches } from "./branches.js";
+import type { Code } from "./closures.js";
+import type { UnstableCall } from "./unstable-values.js";
 
 /** Runs instead of a native function that a workflow function calls. */
 type Hook = (branches: Branches, native: (...args: any[]) => any, args: any[]) => unknown;
 
+const READS_CLOCK = /\bnew Date\b(?!\s*\(\s*[^\s)])/;
+
 let isInstalled = false;
+let isDateWatched = false;
 
 /** Installs the wrappers, once. Only a host with workflows calls it. */
-export function watchForeignWaits(): void {
+export function watchForeignWaits(workflow: Code): void {
+  if (!isDateWatched && READS_CLOCK.test(String(workflow))) {
+    isDateWatched = true;
+    watchDate();
+  }
   if (isInstalled) {
     return;
   }
@@ -30,7 +40,12 @@ export function watchForeignWaits(): void {
   wrap(timerPromises.scheduler, "wait", promised("scheduler.wait"));
   wrap(globalThis, "fetch", promised("fetch"));
   wrap(AbortSignal, "timeout", abortTimer);
-  wrap(Date, "now", clock);
+  wrap(Date, "now", unstable("Date.now"));
+  wrap(Math, "random", unstable("Math.random"));
+  wrap(globalThis.crypto, "randomUUID", unstable("randomUUID"));
+  for (const name of ["randomUUID", "randomInt"] as const) {
+    wrap(crypto, name, unstable(name));
+  }
   wrap(Promise, "race", race);
   wrap(Promise, "any", race);
   try {
@@ -78,10 +93,30 @@ function promised(construct: string): Hook {
   };
 }
 
-const clock: Hook = (branches, native) => {
-  branches.checkClock();
-  return native();
-};
+function unstable(call: UnstableCall): Hook {
+  return (branches, native, args) => {
+    branches.unstableValues.check(call);
+    return native(...args);
+  };
+}
+
+/** Libraries compare types with `Date`, so only the application's code in a workflow function gets the wrapper. */
+function watchDate(): void {
+  let current = Date;
+  const handler: ProxyHandler<DateConstructor> = {
+    construct(native, args, target) {
+      if (args.length === 0) {
+        currentOrigin()?.branches?.unstableValues.check("new Date()");
+      }
+      return Reflect.construct(native, args, target);
+    },
+  };
+  const get = (): DateConstructor => {
+    const branches = currentOrigin()?.branches;
+    return branches?.isOpen && branches.unstableValues.isOwnDateUse() ? new Proxy(current, handler) : current;
+  };
+  Reflect.defineProperty(globalThis, "Date", { configurable: true, get, set: (replacement) => (current = replacement) });
+}
 
 const immediate: Hook = (branches, native, args) => {
   branches.hold();

@@ -4,6 +4,7 @@ import { decodeLoosely } from "../codec.js";
 import type { Payload } from "../gen/callboard/type/v1/type_pb.js";
 import { isPlain } from "../json/plain.js";
 import { firstChange } from "../schema.js";
+import { runOutside } from "../turn/unawaited-errors.js";
 
 /** A time that is closer to now than this counts as the current time. */
 const NOW_MS = 2_000;
@@ -51,7 +52,7 @@ function* defaultsOf(json: unknown, value: unknown, path: string): Generator<[st
 }
 
 function isNow(value: unknown): boolean {
-  const now = new Date();
+  const now = runOutside(() => new Date());
   const times = typeof value === "number" ? [value, value * 1_000] : [value instanceof Date ? value.getTime() : typeof value === "string" ? Date.parse(value) : NaN];
   return value === now.toISOString().slice(0, "YYYY-MM-DD".length) || times.some((time) => Math.abs(time - now.getTime()) < NOW_MS);
 }

@@ -51,7 +51,7 @@ export function runStep(execution: WorkflowExecution, step: Step, resolve: (valu
   /** The eager attempt, until the node has accepted it. */
   let eager: Attempt | undefined;
   let current: Attempt | undefined;
-  const nonce = settings.retry?.attemptsMax === 1 && execution.reporter?.unstarted ? randomUUID() : "";
+  const nonce = settings.retry?.attemptsMax === 1 && execution.reporter?.unstarted ? runOutside(randomUUID) : "";
   if (nonce !== "") {
     (execution.unstarted ??= new Map()).set(nonce, name);
   }
