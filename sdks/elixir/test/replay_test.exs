@@ -123,6 +123,34 @@ defmodule Callboard.ReplayTest do
       step!(wf, :copy, copy, retry: [attempts_max: 2, pause: 1])
     end
 
+    def run(wf, "terms") do
+      terms = [
+        :uploaded,
+        ~D[2027-01-04],
+        %{next: 3},
+        %{1 => 2.0},
+        {1, <<255>>},
+        %{"$term" => "x"}
+      ]
+
+      copy = fn attempt ->
+        if attempt.number > 1, do: notify({:checkpoint, attempt.checkpoint})
+        if term = Enum.at(terms, attempt.number - 1), do: {:error, heartbeat!(term)}
+      end
+
+      step!(wf, :copy, copy, retry: [pause: 1, pause_max: 1])
+    end
+
+    def run(wf, "agent") do
+      {:ok, total} = Agent.start_link(fn -> 0 end)
+      step!(wf, :add, fn -> Agent.update(total, &(&1 + 1)) end)
+    end
+
+    def run(wf, "table") do
+      shop = %{stock: :ets.new(:stock, [:public])}
+      step!(wf, :add, fn -> :ets.insert(shop.stock, {:tea, 1}) end)
+    end
+
     def run(wf, "late") do
       book = fn attempt ->
         Process.flag(:trap_exit, true)
@@ -262,6 +290,29 @@ defmodule Callboard.ReplayTest do
 
   test "the next attempt receives the last checkpoint that fits", %{run: run} do
     assert Run.run(run, "checkpoint") == {:ok, 7}
+  end
+
+  test "the next attempt receives a checkpoint that JSON would change", %{run: run} do
+    assert Run.run(run, "terms") == {:ok, nil}
+
+    for term <- [
+          :uploaded,
+          ~D[2027-01-04],
+          %{next: 3},
+          %{1 => 2.0},
+          {1, <<255>>},
+          %{"$term" => "x"}
+        ],
+        do: assert_received({:checkpoint, ^term})
+  end
+
+  for input <- ["agent", "table"] do
+    test "a step that captures the function's #{input} warns", %{run: {flow, id}} do
+      run = {flow, id <> unquote(input)}
+      {:ok, _result} = Run.run(run, unquote(input))
+      assert {:ok, %{"warnings" => [%{"message" => message}]}} = Run.status(run)
+      assert message =~ ~s(the step "add" captures a process or an ETS table)
+    end
   end
 
   test "an undo waits for a step that outlasts its timeout", %{run: run} do

@@ -18,7 +18,7 @@ defmodule Callboard.Workflow do
 
   alias Callboard.{Definition, JSON, Milliseconds, Request, ResumableStream, StreamWriter}
   alias Callboard.Workflow.{Arguments, Attempt, Captured, Execution}
-  alias Callboard.Workflow.{Outcome, Race, StepResult, Undo}
+  alias Callboard.Workflow.{Outcome, Race, SharedState, StepResult, Undo}
 
   @shutdown 5_000
   @status_bytes_max 16 * 1024
@@ -88,6 +88,7 @@ defmodule Callboard.Workflow do
     step = Map.merge(step, Captured.describe(body))
     undo = own[:undo] && (&undo_step(wf, &1, own))
     full_name = "#{wf.prefix}#{name}"
+    SharedState.check(wf, full_name, body)
     label = "the step #{inspect(full_name)} of the run #{inspect(wf.id)}"
 
     run = fn attempt ->
@@ -113,8 +114,8 @@ defmodule Callboard.Workflow do
   end
 
   @doc """
-  Records the progress of the calling step, in at most 16 KiB of JSON. The next attempt receives it
-  as `attempt.checkpoint`.
+  Records the progress of the calling step, in at most 16 KiB. The next attempt receives the same
+  term as `attempt.checkpoint`.
   """
   @spec heartbeat!(term()) :: :ok
   defdelegate heartbeat!(checkpoint), to: Attempt

@@ -11,11 +11,9 @@ defmodule Script do
 
   @impl true
   def run(wf, program) do
-    shared = %{
-      notes: :ets.new(:notes, [:public, :ordered_set]),
-      execution: Base.encode16(:rand.bytes(8))
-    }
-
+    id = Base.encode16(:rand.bytes(8))
+    # The function hides the id from the check of captured values.
+    shared = %{notes: :ets.new(:notes, [:public, :ordered_set]), execution: fn -> id end}
     run(wf, shared, program)
   end
 
@@ -244,8 +242,10 @@ defmodule Script do
         period: it["period_ms"]
       )
 
-  defp record(event),
-    do: File.write!(path("events"), JSON.encode!(event) <> "\n", [:append, :raw])
+  defp record(event) do
+    line = JSON.encode!(%{event | execution: event.execution.()})
+    File.write!(path("events"), line <> "\n", [:append, :raw])
+  end
 
   defp path(name), do: Path.join(System.fetch_env!("SCRIPT_DIRECTORY"), name)
   defp present(opts), do: Enum.filter(opts, &elem(&1, 1))

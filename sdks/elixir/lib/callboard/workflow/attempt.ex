@@ -2,8 +2,7 @@ defmodule Callboard.Workflow.Attempt do
   @moduledoc false
   # Supervises the process of one attempt of a step.
 
-  alias Callboard.JSON
-  alias Callboard.Workflow.{Channel, Outcome}
+  alias Callboard.Workflow.{Channel, Checkpoint, Outcome}
 
   @watch_delay 100
   # The least time that a stopped body gets before its report. It suffices unless exits are trapped.
@@ -41,10 +40,8 @@ defmodule Callboard.Workflow.Attempt do
   def heartbeat!(checkpoint) do
     identity = current() || raise "only the body of a step and its tasks can send a heartbeat"
 
-    update(identity, %{
-      checkpoint: Outcome.dump!(checkpoint, "checkpoint", :message, @checkpoint_bytes_max)
-    })
-
+    json = Outcome.check_size!(Checkpoint.dump!(checkpoint), "checkpoint", @checkpoint_bytes_max)
+    update(identity, %{checkpoint: json})
     :ok
   end
 
@@ -58,7 +55,7 @@ defmodule Callboard.Workflow.Attempt do
   end
 
   defp start_body(body, identity, order) do
-    checkpoint = JSON.load!(order["checkpoint"], "checkpoint")
+    checkpoint = Checkpoint.load!(order["checkpoint"])
 
     attempt = %{
       number: order["number"],
