@@ -17,7 +17,7 @@ use crate::{
 
 /// How often a turn is sent if the endpoint closes the connection each time.
 const SENDS_MAX: u32 = 3;
-const RETRY_DELAY: Duration = Duration::from_millis(100);
+pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// The interval of the heartbeats that keep a turn from timing out while it waits in the proxy.
 pub(crate) const QUEUED_HEARTBEAT: Duration = Duration::from_millis(250);
 /// The proxy times out a tenth earlier than the node, but at most by this much, so that the error names the endpoint.

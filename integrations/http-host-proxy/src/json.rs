@@ -17,6 +17,7 @@ mod result;
 mod stream_write;
 mod turn;
 mod value;
+mod version_check;
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -37,6 +38,7 @@ use callbacks::Callbacks;
 use manifest::Manifest;
 use redeploy::{Discoveries, Names};
 use relay::Relay;
+use version_check::VersionCheck;
 
 /// The time limit for reading the manifest. It allows for the cold start of a serverless function.
 const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(20);
@@ -60,6 +62,8 @@ pub(crate) struct JsonProxy {
     hosting: Arc<Hosting>,
     /// The manifest that the nodes accepted last.
     registered: Mutex<Option<Declared>>,
+    /// False if the proxy has started the endpoint, which then cannot be redeployed on its own.
+    is_remote: bool,
 }
 
 impl JsonProxy {
@@ -88,6 +92,7 @@ impl JsonProxy {
                 .into(),
             hosting: Hosting::new(settings).into(),
             registered: Mutex::default(),
+            is_remote: !is_child,
         })
     }
 
@@ -97,7 +102,12 @@ impl JsonProxy {
             return Ok(self.hosting.resume().await?);
         }
         let Declared { version, build, types } = declared.clone();
+        self.discoveries.set_version(version.clone());
+        let version_check = version.clone().filter(|_| self.is_remote).map(|version| {
+            VersionCheck::new(version, Arc::clone(&self.endpoint), Arc::clone(&self.discoveries))
+        });
         let handler = Relay {
+            version_check,
             versions: types.iter().map(|it| (it.name.clone(), it.state_version)).collect(),
             names: Names::new(&self.system, &types, Arc::clone(&self.discoveries)).into(),
             endpoint: Arc::clone(&self.endpoint),

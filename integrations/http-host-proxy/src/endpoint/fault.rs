@@ -28,6 +28,8 @@ pub(crate) enum Fault {
     TimedOut(Duration),
     #[error("responded with HTTP {status}")]
     Busy { status: StatusCode, retry_after_s: u32 },
+    #[error("has been redeployed with another version, so the node chooses a host again")]
+    Redeployed,
     /// The request did not reach the actors' code.
     #[error("{0}")]
     Misconfigured(String),
@@ -87,6 +89,7 @@ impl Fault {
             Self::Busy { retry_after_s, .. } => {
                 (UNAVAILABLE, "ENDPOINT_UNAVAILABLE", Some(retry_after_s))
             }
+            Self::Redeployed => (UNAVAILABLE, "ENDPOINT_UNAVAILABLE", Some(0)),
             Self::Misconfigured(_) => {
                 (UNAVAILABLE, "ENDPOINT_MISCONFIGURED", Some(RETRY_AFTER_DEFAULT_S))
             }

@@ -57,11 +57,24 @@ pub(super) struct Discoveries {
     requested: AtomicU64,
     /// The number of requests that were made before the last completed read began.
     served: watch::Sender<u64>,
+    /// The version in the registered manifest.
+    version: Mutex<Option<String>>,
 }
 
 impl Discoveries {
     pub(super) fn new(endpoint: Arc<Endpoint>) -> Self {
-        Self { endpoint, requested: AtomicU64::new(0), served: watch::Sender::new(0) }
+        let (requested, version) = Default::default();
+        Self { endpoint, requested, served: watch::Sender::new(0), version }
+    }
+
+    pub(super) fn set_version(&self, version: Option<String>) {
+        *self.version.lock() = version;
+    }
+
+    /// Returns the registered version, after the monitor has read the manifest again.
+    pub(super) async fn read_version(&self, exchange: &Exchange) -> Option<String> {
+        self.wait(exchange).await;
+        self.version.lock().clone()
     }
 
     /// Runs a read of the manifest, and then releases the turns that were waiting when it began.

@@ -14,6 +14,7 @@ use super::{
     result::{Before, TurnResult},
     turn::{Turn, WorkflowExecution},
     value::Value,
+    version_check::VersionCheck,
 };
 use crate::{
     endpoint::{Endpoint, Fault},
@@ -33,6 +34,7 @@ pub(super) struct Relay {
     /// The state version of each type.
     pub(super) versions: HashMap<String, u32>,
     pub(super) names: Arc<Names>,
+    pub(super) version_check: Option<VersionCheck>,
     pub(super) endpoint: Arc<Endpoint>,
     pub(super) limit: Arc<Semaphore>,
     pub(super) callbacks: Arc<Callbacks>,
@@ -98,6 +100,10 @@ impl RunTurn for Relay {
         let argument =
             Value::read(turn.payload.as_ref()).map_err(|cause| unreadable_argument(&cause))?;
         let exchange = Exchange::begin(&self.limit, input.handle.clone()).await;
+        if let Some(check) = self.version_check.as_ref().filter(|_| turn.execution.is_some()) {
+            let checked = Box::pin(check.run(&exchange)).await;
+            checked.map_err(|fault| fault.into_error(&self.endpoint.url))?;
+        }
         let grant = self.callbacks.grant(exchange, Arc::clone(&self.names));
         let running = Arc::clone(&grant.turn);
         let exchange = &running.exchange;
