@@ -33,6 +33,7 @@ class Endpoint:
         self.actions = {"add": add, "result": lambda turn: turn["argument"]}
         self.settings = {}
         self.types = ["T"]
+        self.manifest = {}
         self.manifest_reads = 0
         self.encode = response
         self.secret = None
@@ -77,7 +78,7 @@ class Handler(BaseHTTPRequestHandler):
         actions = [{"name": name} for name in endpoint.actions]
         types = [{"name": name, "actions": actions} | endpoint.settings for name in endpoint.types]
         endpoint.manifest_reads += 1
-        self.answer(b"", lambda: {"types": types})
+        self.answer(b"", lambda: {"types": types} | endpoint.manifest)
 
     def do_POST(self):
         body = self.rfile.read(int(self.headers["Content-Length"]))

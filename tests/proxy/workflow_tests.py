@@ -11,6 +11,7 @@ from collections.abc import Callable
 import pytest
 
 from endpoint import callback
+from endpoint import response as http_response
 from processes import OPENER, ROOT, TIMEOUT, Node, eventually
 
 VALUE_BYTES_MAX = 1 << 20
@@ -48,13 +49,33 @@ def warnings(node):
     return [it["reason"] for it in node.call("T/r/status").get("warnings", [])]
 
 
-def test_the_manuals_workflow_is_suspended_and_replayed(node, serve):
+def manuals_execute(old="", new=""):
     code = re.findall(r"```python\n(.*?)```", (ROOT / "docs/http-hosts.md").read_text(), re.S)[1]
     names = {"itertools": itertools, "json": json, "urlopen": OPENER.open, "Callable": Callable}
     names["random"] = random.Random(1)
-    exec(code, names)
+    exec(code.replace(old, new), names)
+    return names["execute"]
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "cause"),
+    [
+        ("random.randrange(10_000)", "{1}", "cannot be stored"),
+        ("random.randrange(10_000)", "'x' * 9_000_000", "cannot be stored"),
+        ('{"signal": "answer"}', '{"singal": "answer"}', "singal"),
+        ('{"signal": "answer"}', "{}['typo']", "KeyError"),
+    ],
+)
+def test_the_manuals_workflow_is_blocked_by_a_mistake(node, serve, old, new, cause):
+    serve(manuals_execute(old, new))
+    assert node.fail("T/r/run")[0] == "RUN_BLOCKED"
+    assert cause in node.run("workflows", "describe", "T/r")
+
+
+def test_the_manuals_workflow_is_suspended_and_replayed(node, serve):
+    execute = manuals_execute()
     results = []
-    serve(lambda turn: results.append(names["execute"](turn)) or results[-1])
+    serve(lambda turn: results.append(execute(turn)) or results[-1])
     node.call("T/r/start")
     eventually(lambda: results)
     node.call("T/r/signal.answer", random.Random(1).randrange(10_000))
@@ -160,7 +181,7 @@ def test_a_watch_is_answered_after_its_turn(node, execution, tmp_path):
         assert (response["sequence"], response["stop_within_ms"]) == (1, 5000)
 
 
-def test_the_attempt_of_a_dead_endpoint_is_counted_and_retried(execution):
+def test_the_attempt_of_a_dead_endpoint_is_counted_and_retried(node, execution):
     turns, results = execution
     first = turns.get(timeout=TIMEOUT)
     ask(first, 0, name="s", step={})
@@ -169,6 +190,33 @@ def test_the_attempt_of_a_dead_endpoint_is_counted_and_retried(execution):
     while (response := ask(turns.get(timeout=TIMEOUT), 0, name="s", step={}))["status"] == 410:
         pass
     assert response["attempt"]["number"] == 2
+    assert warnings(node) == ["ATTEMPT_LOST"]
+
+
+def test_a_busy_endpoint_gets_the_delay_that_it_requests(node, serve):
+    times = []
+
+    def execute(turn):
+        times.append(time.monotonic())
+        if len(times) == 1:
+            return http_response(b"", "503 Service Unavailable", "Retry-After: 2\r\n")
+        ask(turn, 0, finish={})
+        return {"reply": 7}
+
+    serve(execute)
+    assert node.call("T/r/run") == 7
+    assert times[1] - times[0] >= 2
+
+
+def test_a_redeployed_endpoint_does_not_get_the_old_versions_runs(node, endpoint, serve):
+    def execute(turn):
+        ask(turn, 0, finish={})
+        return {"reply": node.run("hosts", "list")}
+
+    endpoint.manifest = {"version": "stable"}
+    serve(execute, "--discovery-interval", "1h")
+    endpoint.manifest = {"version": "canary"}
+    assert "canary" in node.call("T/r/run")
 
 
 def test_a_body_that_outlives_its_connection_is_reported_again(node, execution):

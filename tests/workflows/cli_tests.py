@@ -243,6 +243,8 @@ def test_check_names_the_runs_that_would_block_and_runs_nothing(host, tmp_path):
         for _ in range(20):
             work = [slot, call("c", "Ledger/k/add"), op("release", "slot"), status]
             app.start(*work, signal("go"), change).waits("go")
+        book = version(v1=[step("a", undo={})], v2=[step("a")])
+        booked = app.start(book, signal("go")).waits("go")
         app.deploy()
         app.start(step("first"))
         events = (tmp_path / "events").read_text()
@@ -253,10 +255,12 @@ def test_check_names_the_runs_that_would_block_and_runs_nothing(host, tmp_path):
             return command(app, *arguments, code=code, env=env)
 
         unchanged = check("v1", 0).stderr
-        assert "can continue the 26 unfinished runs" in unchanged
+        assert "can continue the 27 unfinished runs" in unchanged
         assert "would get" not in unchanged
+        assert "reconnecting" not in unchanged
         changed = check("v2", 1)
         assert f"{added.actor} would get OPERATION_ADDED" in changed.stderr
+        assert f"{booked.actor} would get UNDO_REMOVED" in changed.stderr
         blocked = {it["run"]: it for it in json.loads(changed.stdout)["items"]}
         assert blocked.keys() == {renamed.actor, crashing.actor}
         assert [blocked[renamed.actor][it] for it in ["recorded", "requested"]] == ["old", "new"]

@@ -324,6 +324,15 @@ def test_a_branch_that_a_deploy_adds_to_a_waiting_race_gets_a_warning(app):
     assert [it["reason"] for it in run.state()["warnings"]] == ["OPERATION_ADDED"]
 
 
+def test_a_signal_reaches_the_branch_that_a_deploy_has_added(app):
+    old = {"approved": [signal("approved")]}
+    new = race("r", **old, withdrawn=[signal("withdrawn")])
+    run = app.start(version(v1=[race("r", **old)], v2=[new])).suspends("r/approved/approved")
+    app.deploy("v2")
+    run.signal("withdrawn")
+    assert "withdrawn" in str(run.result())
+
+
 def test_a_replay_that_starts_parallel_steps_in_another_order_warns(app, language):
     branches = [[step(name, value=name)] for name in "abc"]
     fan_out = version(v1=[parallel(*branches)], v2=[parallel(*branches[::-1])])

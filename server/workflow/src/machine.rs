@@ -406,7 +406,11 @@ impl Run {
         stack_trace: String,
     ) {
         let Some(execution) = &mut self.execution else { return };
+        let wait_ms = result.as_ref().err().map_or(0, |it| it.retry_after_ms);
         let end = turn_result::end_of(cx, &mut self.state, execution, result, stack_trace);
+        if matches!(end, End::Lost(_)) {
+            self.setbacks.on_busy_host(cx, wait_ms.into());
+        }
         self.end(cx, end);
     }
 

@@ -20,6 +20,8 @@ pub(super) struct Known {
     pub(super) needs_signal: bool,
     pub(super) is_refused: bool,
     pub(super) has_succeeded: bool,
+    /// True if the run must compensate the operation when it fails.
+    pub(super) has_undo: bool,
     /// True if the operation began without a compensation, and has not failed.
     pub(super) lacks_undo: bool,
     /// True if the operation has ended after an error that a retry has discarded.
@@ -57,6 +59,7 @@ impl Known {
             needs_signal: false,
             is_refused: entry.refused,
             has_succeeded: false,
+            has_undo: entry.undo,
             lacks_undo: !entry.undo && entry.error.is_none(),
             follows_retried_error: entry.is_optional,
             is_required: !is_optional,

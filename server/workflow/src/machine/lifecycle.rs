@@ -80,10 +80,10 @@ pub(super) fn summarise(cx: &mut Context<'_>, state: &mut RunState) {
     state.returned_permits.release_unused(cx, (&state.token, &state.waiting), &state.stragglers);
     state.stragglers.prune(&state.token, &state.waiting, !state.returned_permits.is_empty());
     let has_compensated = state.compensated && state.failed_from.is_some();
-    if let Some(name) = state.stragglers.unobserved().filter(|_| has_compensated) {
+    if let Some(name) = state.stragglers.overtaken(&state.waiting, has_compensated) {
         let text = format!(
             "the proxy has not reported the end of an attempt of the step {name:?}. If the endpoint kept running it, it may \
-             have taken effect after its undo, so check that effect"
+             take effect after the step's next attempt or its undo, so check that effect"
         );
         warn(cx, state, "ATTEMPT_LOST", text);
     }
@@ -172,11 +172,18 @@ pub(super) fn signal(
     state.unread_signals += 1;
     state.unread_bytes += value.size();
     count_unread(&mut state.unread, &entry.name);
+    let is_first_unread = state.unread.get(&entry.name) == Some(&1);
     cx.record(entry);
-    if is_needed {
+    if is_needed || is_first_unread && may_have_other_code(cx, state) {
         wake(cx, state);
     }
     Ok(())
+}
+
+/// Returns true if the function may have changed since the run began, so that it now waits for other signals.
+fn may_have_other_code(cx: &Context<'_>, state: &RunState) -> bool {
+    let is_between_deploys = cx.builds.is_empty() && state.input_build != 0;
+    is_between_deploys || cx.builds.iter().any(|it| *it != state.input_build)
 }
 
 pub(super) fn check_input(

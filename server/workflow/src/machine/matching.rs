@@ -46,6 +46,13 @@ pub(super) fn check(
         return Err(explain(history, blocked));
     }
     super::captured::check(cx, state, request, &known.captured);
+    if known.has_undo && !request.has_undo && state.error.is_none() {
+        let text = format!(
+            "the code no longer has the `undo` of {name:?}, so the run will be blocked if it must compensate. Keep the \
+             `undo` until the runs that have begun this operation have finished"
+        );
+        warn(cx, state, "UNDO_REMOVED", text);
+    }
     if request.has_undo && known.lacks_undo {
         history.undo.added = Some(name.clone());
     }

@@ -20,6 +20,8 @@ const SUDDEN_CRASH_MS: u64 = 1_000;
 const SUSPECT_DELAY_MS: (u64, u64) = (500, 4_000);
 /// How long hosts have to tell a new owner of the attempts whose start was not stored, in milliseconds.
 const TAKEOVER_DELAY_MS: u64 = 2_500;
+/// The longest delay that a busy host can request, in milliseconds.
+const BUSY_DELAY_MAX_MS: u64 = 60_000;
 
 /// The setbacks since a run last made progress.
 #[derive(Debug, Default)]
@@ -34,6 +36,13 @@ pub(super) struct Setbacks {
 impl Setbacks {
     pub(super) fn await_hosts(&mut self, owned_since: Tick) {
         self.delayed_until = Some(owned_since.plus_millis(TAKEOVER_DELAY_MS));
+    }
+
+    /// Honours the delay that the host's error has requested.
+    pub(super) fn on_busy_host(&mut self, cx: &Context<'_>, wait_ms: u64) {
+        if wait_ms > 0 {
+            self.delayed_until = Some(cx.now.tick.plus_millis(wait_ms.min(BUSY_DELAY_MAX_MS)));
+        }
     }
 
     /// Spreads the runs of a crashed host over time, so that the next crash counts against few of them.

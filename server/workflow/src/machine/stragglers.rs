@@ -132,9 +132,13 @@ impl Stragglers {
         self.0.iter().any(|it| it.undo_at.is_some())
     }
 
-    /// Returns a step with a compensation, whose attempt may still run although no host reports it.
-    pub(super) fn unobserved(&self) -> Option<&str> {
-        self.0.iter().find(|it| it.undo && it.is_remote && it.lost_at.is_none()).map(|it| &*it.name)
+    /// Returns a step that has been repeated or compensated, although an attempt that no host reports may still run.
+    pub(super) fn overtaken(&self, operations: &Operations, has_compensated: bool) -> Option<&str> {
+        let is_repeated = |lost: &Straggler| {
+            operations.iter().any(|it| it.name == lost.name && it.attempts > lost.attempt)
+        };
+        let mut unobserved = self.0.iter().filter(|it| it.is_remote && it.lost_at.is_none());
+        unobserved.find(|it| it.undo && has_compensated || is_repeated(it)).map(|it| &*it.name)
     }
 
     pub(super) fn holds(&self, permit: &Waiter) -> bool {
