@@ -4,7 +4,10 @@ use callboard_proto::{
     control::v1 as control,
     types::v1::{ActionDefinition, Durability, Kind},
 };
-use callboard_types::{streams, workflows::EXECUTE};
+use callboard_types::{
+    streams,
+    workflows::{CUSTOM_STATUS, EXECUTE, UNLISTED_ACTIONS},
+};
 use serde::Serialize;
 
 use crate::{commands::workflows::is_workflow, output::Printable};
@@ -44,7 +47,14 @@ pub(super) struct Action {
 
 impl From<control::ActorType> for ActorType {
     fn from(item: control::ActorType) -> Self {
-        let definition = item.definition.unwrap_or_default();
+        let mut definition = item.definition.unwrap_or_default();
+        if is_workflow(&definition) {
+            definition.actions.extend(UNLISTED_ACTIONS.map(|name| ActionDefinition {
+                name: name.into(),
+                read_only: name == CUSTOM_STATUS,
+                ..ActionDefinition::default()
+            }));
+        }
         Self {
             system: item.system,
             actor_kind: match definition.actions.iter().any(|it| it.name == streams::MARKER) {

@@ -177,8 +177,12 @@ impl CheckArgs {
             "the program did not connect, or did not register this type; check that the program reads the node's \
              address from CALLBOARD_SERVER",
         );
+        let checked = async {
+            let mut session = session.await?;
+            Ok((check(&mut session).await?, session))
+        };
         let checked = tokio::select! {
-            checked = async { check(&mut session.await?).await } => checked,
+            checked = checked => checked,
             ended = program.ended() => {
                 ended?;
                 let text = "the program ended before it had read the states; see its output above";
@@ -187,8 +191,21 @@ impl CheckArgs {
         };
         // Refuse new sessions, which would delay the program's shutdown.
         drop(port);
-        program.stop().await;
-        checked
+        let (report, session) = match checked {
+            Ok((report, session)) => (Ok(report), Some(session)),
+            Err(failure) => (Err(failure), None),
+        };
+        let close = async {
+            if let Some(session) = session {
+                session.close_after_drain().await;
+            }
+            std::future::pending().await
+        };
+        tokio::select! {
+            () = program.stop() => {}
+            () = close => {}
+        }
+        report
     }
 
     async fn check(

@@ -5,8 +5,8 @@ use std::{collections::VecDeque, net::SocketAddr, pin::Pin};
 use callboard_proto::{
     HOST_PROTOCOL,
     host::v1::{
-        ConnectRequest, ConnectResponse, HostFrame, Limits, NodeFrame, Register, Registered, Turn,
-        TurnRun, Welcome,
+        ConnectRequest, ConnectResponse, Drained, HostFrame, Limits, NodeFrame, Register,
+        Registered, Turn, TurnRun, Welcome,
         host_frame::Frame as FromHost,
         host_service_server::{HostService, HostServiceServer},
         node_frame::Frame as ToHost,
@@ -198,6 +198,17 @@ impl Session {
             };
         }
         Err(invalid_host_error("disconnected before it had read the states"))
+    }
+
+    /// Ends the session once the program shuts down. An earlier end would make it log a lost connection.
+    pub(super) async fn close_after_drain(mut self) {
+        while let Ok(Some(frame)) = self.next().await {
+            if matches!(frame, FromHost::Drain(_)) {
+                // The program may have exited already.
+                let _ = self.send_frame(ToHost::Drained(Drained {})).await;
+                return;
+            }
+        }
     }
 
     /// Returns the next frame, or `None` if the program has disconnected. It is cancel-safe.
