@@ -36,6 +36,19 @@ internal sealed class UsedFields
         _ => 4,
     };
 
+    /// <summary>Returns null for a member of a missing assembly, which the code may never reach.</summary>
+    private static MemberInfo? Resolve(MethodBase user, Type type, int token)
+    {
+        try
+        {
+            return user.Module.ResolveMember(token, type.GetGenericArguments(), user.IsGenericMethod ? user.GetGenericArguments() : null);
+        }
+        catch (Exception error) when (error is IOException or TypeLoadException or MissingMemberException or BadImageFormatException or ArgumentException)
+        {
+            return null;
+        }
+    }
+
     private void Read(MethodBase method)
     {
         if (_methods.Count == MethodsMax || method is DynamicMethod || method.DeclaringType is not { } type || !_methods.Add(method))
@@ -48,14 +61,13 @@ internal sealed class UsedFields
             Read(moveNext);
         }
         var code = method.GetMethodBody()?.GetILAsByteArray() ?? [];
-        var methodArguments = method.IsGenericMethod ? method.GetGenericArguments() : null;
         for (var at = 0; at < code.Length;)
         {
             var instruction = Codes[code[at] == TwoBytePrefix ? (short)((TwoBytePrefix << 8) | code[at + 1]) : code[at]];
             at += instruction.Size;
             if (instruction.OperandType is OperandType.InlineField or OperandType.InlineMethod)
             {
-                Add(method.Module.ResolveMember(BitConverter.ToInt32(code, at), type.GetGenericArguments(), methodArguments));
+                Add(Resolve(method, type, BitConverter.ToInt32(code, at)));
             }
             at += SizeOf(instruction.OperandType, code.AsSpan(at));
         }
