@@ -141,6 +141,23 @@ defmodule Callboard.ReplayTest do
       step!(wf, :copy, copy, retry: [pause: 1, pause_max: 1])
     end
 
+    def run(wf, "old checkpoint " <> change) do
+      old = Map.delete(%URI{host: "shop"}, :port)
+
+      stored = %{
+        "added" => old,
+        "field" => Map.put(old, :number, 80),
+        "module" => %{old | __struct__: OldURI}
+      }
+
+      copy = fn
+        %{checkpoint: nil} -> {:error, heartbeat!([stored[change]])}
+        %{checkpoint: [uri]} -> uri == %URI{host: "shop"}
+      end
+
+      step!(wf, :copy, copy, retry: [pause: 1])
+    end
+
     def run(wf, "agent") do
       {:ok, total} = Agent.start_link(fn -> 0 end)
       step!(wf, :add, fn -> Agent.update(total, &(&1 + 1)) end)
@@ -304,6 +321,18 @@ defmodule Callboard.ReplayTest do
           %{"$term" => "x"}
         ],
         do: assert_received({:checkpoint, ^term})
+  end
+
+  test "a checkpoint gets an added field, and warns of a rename", %{run: {flow, id}} do
+    for {change, expected} <- [
+          added: [],
+          field: ["FIELD_NOT_RESTORED"],
+          module: ["FIELD_NOT_RESTORED"]
+        ] do
+      run = {flow, "#{id}-#{change}"}
+      assert Run.run(run, "old checkpoint #{change}") == {:ok, change != :module}
+      assert Enum.map(warnings(run), & &1["reason"]) == expected
+    end
   end
 
   for input <- ["agent", "table"] do

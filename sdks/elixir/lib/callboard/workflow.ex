@@ -17,7 +17,7 @@ defmodule Callboard.Workflow do
   """
 
   alias Callboard.{Definition, JSON, Milliseconds, Request, ResumableStream, StreamWriter}
-  alias Callboard.Workflow.{Arguments, Attempt, Captured, Execution}
+  alias Callboard.Workflow.{Arguments, Attempt, Captured, Checkpoint, Execution}
   alias Callboard.Workflow.{Outcome, Race, SharedState, StepResult, Undo}
 
   @shutdown 5_000
@@ -93,6 +93,7 @@ defmodule Callboard.Workflow do
 
     run = fn attempt ->
       label = "#{label} (attempt #{attempt.number})"
+      attempt = update_in(attempt.checkpoint, &Checkpoint.restore(wf, full_name, &1))
       StreamWriter.enter_step(wf.callback_url, full_name)
 
       Outcome.report(

@@ -3,7 +3,7 @@ defmodule Callboard.Workflow.Cause do
   # Stores the application's own exception, or the reason of its `{:error, reason}`, with the error
   # of a step or a child run.
 
-  alias Callboard.Workflow.Credentials
+  alias Callboard.Workflow.{Credentials, StoredStructs}
 
   @bytes_max 16 * 1024
   @prefix "elixir:"
@@ -26,10 +26,17 @@ defmodule Callboard.Workflow.Cause do
     loss = changed(stored, foreign?) || omitted(lost)
 
     cond do
-      not is_exception(stored) -> {Map.get(stored, :reason), loss}
-      defined?(stored.__struct__) -> {struct(stored.__struct__, Map.from_struct(stored)), loss}
-      foreign? -> {nil, nil}
-      true -> {nil, loss}
+      not is_exception(stored) ->
+        {Map.get(stored, :reason), loss}
+
+      StoredStructs.defined?(stored.__struct__) ->
+        {struct(stored.__struct__, Map.from_struct(stored)), loss}
+
+      foreign? ->
+        {nil, nil}
+
+      true ->
+        {nil, loss}
     end
   end
 
@@ -45,36 +52,15 @@ defmodule Callboard.Workflow.Cause do
     ArgumentError -> %{}
   end
 
-  defp defined?(module),
-    do: Code.ensure_loaded?(module) and function_exported?(module, :__struct__, 0)
+  defp changed(stored, foreign?) do
+    Enum.find_value(StoredStructs.changes(stored), fn
+      {:missing, struct} ->
+        if not foreign?, do: missing(struct)
 
-  # Finds a struct, at any depth, that a deploy has renamed or changed.
-  defp changed(%module{} = stored, foreign?) do
-    cond do
-      defined?(module) ->
-        renamed(stored, module.__struct__()) || changed(Map.from_struct(stored), foreign?)
-
-      foreign? ->
-        nil
-
-      true ->
-        missing(stored)
-    end
-  end
-
-  defp changed([head | tail], foreign?), do: changed(head, foreign?) || changed(tail, foreign?)
-  defp changed(term, foreign?) when is_map(term), do: changed(Map.to_list(term), foreign?)
-  defp changed(term, foreign?) when is_tuple(term), do: changed(Tuple.to_list(term), foreign?)
-  defp changed(_term, _foreign?), do: nil
-
-  # A field that was only added or only removed is a compatible change.
-  defp renamed(%module{} = stored, cause) do
-    unread = for {name, value} <- Map.drop(stored, Map.keys(cause)), value != nil, do: name
-
-    if unread != [] and Map.drop(cause, Map.keys(stored)) != %{} do
-      "has the fields #{inspect(Enum.sort(unread))}, which #{inspect(module)} no longer has, and " <>
-        "lacks another field; if you have renamed a field, keep the old name too until this run has finished"
-    end
+      {:renamed, module, fields} ->
+        "has the fields #{inspect(fields)}, which #{inspect(module)} no longer has, and lacks " <>
+          "another field; if you have renamed a field, keep the old name too until this run has finished"
+    end)
   end
 
   defp missing(%module{} = stored) do

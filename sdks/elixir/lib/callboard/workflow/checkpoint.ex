@@ -3,7 +3,8 @@ defmodule Callboard.Workflow.Checkpoint do
   # The stored form of a checkpoint. Only an interrupted step reads one, so a value that JSON
   # changes would make that step differ from an uninterrupted one.
 
-  alias Callboard.JSON
+  alias Callboard.{JSON, Workflow}
+  alias Callboard.Workflow.{Execution, StoredStructs}
 
   @tag "$term"
   # Limits the text that the console shows beside an encoded term.
@@ -23,6 +24,25 @@ defmodule Callboard.Workflow.Checkpoint do
     do: encoded |> Base.decode64!() |> :erlang.binary_to_term()
 
   def load!(json), do: JSON.load!(json, "checkpoint")
+
+  @doc "Adapts a loaded checkpoint to the current structs, and warns of a rename."
+  @spec restore(Workflow.t(), String.t(), term()) :: term()
+  def restore(wf, step, checkpoint) do
+    for change <- Enum.take(StoredStructs.changes(checkpoint), 1) do
+      message =
+        "the checkpoint of the step #{inspect(step)} has #{describe(change)}; if you have " <>
+          "renamed it, the step may repeat its work, so keep the old name until this run has finished"
+
+      Execution.warn(wf, "FIELD_NOT_RESTORED", message)
+    end
+
+    StoredStructs.complete(checkpoint)
+  end
+
+  defp describe({:missing, %module{}}), do: "the unknown struct #{inspect(module)}"
+
+  defp describe({:renamed, module, [field | _]}),
+    do: "the field #{inspect(field)}, which #{inspect(module)} no longer has"
 
   defp exact_json(%{@tag => _}), do: :error
 
