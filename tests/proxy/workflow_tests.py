@@ -193,6 +193,29 @@ def test_the_attempt_of_a_dead_endpoint_is_counted_and_retried(node, execution):
     assert warnings(node) == ["ATTEMPT_LOST"]
 
 
+def test_an_error_may_end_in_half_of_a_surrogate_pair(execution):
+    turn = execution[0].get(timeout=TIMEOUT)
+    ask(turn, 0, name="s", step=ONCE)
+    error = {"kind": "exception", "message": "ab\ud83d", "stack_trace": "\ud83d"}
+    assert "ab\ufffd" in ask(turn, 1, name="s", report={"error": error})["error"]["message"]
+
+
+def test_a_malformed_report_blocks_the_run_with_its_cause(node, execution):
+    turn = execution[0].get(timeout=TIMEOUT)
+    ask(turn, 0, name="s", step={})
+    assert ask(turn, 1, name="s", report={"error": {"metadata": {"status": 503}}})["status"] == 410
+    assert node.fail("T/r/result")[0] == "RUN_BLOCKED"
+    assert "metadata.status" in node.run("workflows", "describe", "T/r")
+
+
+def test_parallel_waits_without_idle_checks_get_a_warning(node, execution, threads):
+    turn = execution[0].get(timeout=TIMEOUT)
+    threads.submit(ask, turn, 0, name="late", sleep={"duration_ms": 60_000})
+    node.call("T/r/signal.go", 7)
+    assert ask(turn, 1, name="go", signal={"signal": "go"})["value"] == 7
+    assert warnings(node) == ["IDLE_NOT_REPORTED"]
+
+
 def test_a_busy_endpoint_gets_the_delay_that_it_requests(node, serve):
     times = []
 

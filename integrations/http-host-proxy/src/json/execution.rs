@@ -48,8 +48,19 @@ struct Sent {
     policies: HashMap<String, RetryPolicy>,
     /// The calls and children in progress, during which the turn does not count towards the concurrency limit.
     calls: HashSet<u32>,
+    /// The unanswered waits for a signal or a time.
+    waits: HashSet<u32>,
     finish_index: Option<u32>,
     is_finished: bool,
+}
+
+impl Sent {
+    /// Records a request, and returns true if it is one of several waits.
+    fn begins_in_parallel(&mut self, request: &proto::WorkflowRequest) -> bool {
+        matches!(request.request, Some(Request::Signal(_) | Request::Sleep(_)))
+            && self.waits.insert(request.index)
+            && self.waits.len() > 1
+    }
 }
 
 impl Execution {
@@ -124,6 +135,9 @@ impl Execution {
             Some(Request::Step(_) | Request::Report(_) | Request::Watch(_))
         ) {
             self.sent.lock().steps.insert(index, request.name.clone());
+        }
+        if self.sent.lock().begins_in_parallel(&request) {
+            self.idle.on_parallel_operation();
         }
         match &mut request.request {
             Some(Request::Call(call) | Request::Tell(call) | Request::Child(call)) => {
@@ -221,6 +235,7 @@ impl Execution {
             }
         }
         let mut sent = self.sent.lock();
+        sent.waits.remove(&response.index);
         sent.is_finished |=
             response.response.is_none() && sent.finish_index == Some(response.index);
         if let Some(attempt) = sent.reported.remove(&response.index) {

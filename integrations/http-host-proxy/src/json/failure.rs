@@ -1,11 +1,11 @@
 //! The error object, which is the same in a turn's result and in the response to a nested call.
 
-use std::collections::HashMap;
+use std::{collections::HashMap, fmt};
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use callboard_proto::types::v1::{CallError, Retry};
 use prost_types::Any;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, de::Visitor};
 
 use super::empty;
 use crate::errors::{FAILED_PRECONDITION, INTERNAL, INVALID_ARGUMENT, NOT_FOUND};
@@ -20,6 +20,7 @@ pub(super) struct Failure {
     reason: Option<String>,
     /// A gRPC status code, from 1 to 16.
     code: Option<i32>,
+    #[serde(default, deserialize_with = "lossy_text")]
     message: Option<String>,
     #[serde(default, deserialize_with = "empty::object")]
     metadata: Option<HashMap<String, String>>,
@@ -29,8 +30,35 @@ pub(super) struct Failure {
     retry: Option<bool>,
     retry_after_ms: Option<u32>,
     /// Shown to operators, but never to callers.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "lossy_text", skip_serializing_if = "Option::is_none")]
     pub(super) stack_trace: Option<String>,
+}
+
+/// Accepts half of a surrogate pair, which JavaScript leaves when it shortens a text.
+fn lossy_text<'de, D: Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> {
+    struct Text;
+
+    impl<'de> Visitor<'de> for Text {
+        type Value = Option<String>;
+
+        fn expecting(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+            out.write_str("a string")
+        }
+
+        fn visit_none<E>(self) -> Result<Self::Value, E> {
+            Ok(None)
+        }
+
+        fn visit_some<D: Deserializer<'de>>(self, from: D) -> Result<Self::Value, D::Error> {
+            from.deserialize_bytes(self)
+        }
+
+        fn visit_bytes<E>(self, bytes: &[u8]) -> Result<Self::Value, E> {
+            Ok(Some(String::from_utf8_lossy(bytes).into_owned()))
+        }
+    }
+
+    from.deserialize_option(Text)
 }
 
 /// A protobuf message that describes an error.

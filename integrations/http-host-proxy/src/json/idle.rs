@@ -3,11 +3,11 @@
 use std::{collections::VecDeque, mem, time::Duration};
 
 use callboard::raw::TurnHandle;
-use callboard_proto::host::v1::{WorkflowRequest, workflow_request::Request};
+use callboard_proto::host::v1::{WorkflowNotice, WorkflowRequest, workflow_request::Request};
 use parking_lot::Mutex;
 use tokio::{
     sync::watch,
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout},
 };
 
 use super::{
@@ -20,6 +20,11 @@ use crate::endpoint::Fault;
 const IDLE_DELAY: Duration = Duration::from_millis(100);
 /// The time that it gets to react to its responses. Each signal is delayed by this much.
 const QUICK_DELAY: Duration = Duration::from_millis(20);
+/// A slow endpoint gets this multiple of its longest round trip instead, but at most the maximum.
+const ROUND_TRIPS: u32 = 3;
+const QUICK_DELAY_MAX: Duration = Duration::from_secs(1);
+/// The index of the proxy's own notice, which is far from the endpoint's indexes and from those of the answers.
+const NOTICE_INDEX: u32 = u32::MAX / 2;
 /// How long the endpoint may take to repeat a request during an idle check.
 const REPEAT_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -43,6 +48,8 @@ pub(super) struct IdleChecks {
 struct Relayed {
     /// True once the endpoint has sent `idle`.
     is_enabled: bool,
+    /// True once the function has had two waits in progress.
+    has_branches: bool,
     /// The index of the request that waits for the next check.
     waiting: Option<u32>,
     /// The latest check of each kind that was neither answered nor passed on.
@@ -57,6 +64,10 @@ impl IdleChecks {
 
     pub(super) fn on_any_request(&self) {
         self.has_started.send_replace(true);
+    }
+
+    pub(super) fn on_parallel_operation(&self) {
+        self.relayed.lock().has_branches = true;
     }
 
     pub(super) fn on_check(&self, check: Check) {
@@ -119,14 +130,38 @@ impl IdleChecks {
     async fn answer_quick(&self, turn: &TurnHandle) -> Result<(), Fault> {
         // The node would take an endpoint that is slow to start for one that no longer requests a stored patch or limit.
         drop(self.has_started.subscribe().wait_for(|it| *it).await);
+        let mut delay = QUICK_DELAY;
+        let mut has_warned = !turn.supports_updates();
         loop {
             let number = take_check(&self.quick).await;
             let earlier: Vec<_> = self.requests.read().answers.keys().copied().collect();
             self.requests.wait_for(|it| earlier.iter().all(|index| !it.open.contains(index))).await;
+            let began = Instant::now();
             self.probe().await?;
-            sleep(QUICK_DELAY).await;
+            delay = (began.elapsed() * ROUND_TRIPS).clamp(delay, QUICK_DELAY_MAX);
+            sleep(delay).await;
+            has_warned = has_warned || self.warn_of_branches(turn);
             self.send_idle(turn, number).await;
         }
+    }
+
+    /// Returns true if it has warned. With parallel branches, an answer that is too early lets a later event win a race.
+    fn warn_of_branches(&self, turn: &TurnHandle) -> bool {
+        let relayed = self.relayed.lock();
+        let is_guess = relayed.has_branches && !relayed.is_enabled;
+        if is_guess {
+            let message = "the function has parallel branches, but its endpoint does not answer idle checks. After an \
+                           outage, a slow request can let a later signal or timer win a race; send the request `idle`";
+            let notice = WorkflowNotice {
+                reason: "IDLE_NOT_REPORTED".to_owned(),
+                message: message.to_owned(),
+                blocks: false,
+            };
+            let request = Some(Request::Notice(notice));
+            let notice = WorkflowRequest { index: NOTICE_INDEX, request, ..<_>::default() };
+            let _turn_is_over = turn.send_request(notice);
+        }
+        is_guess
     }
 
     /// Makes the endpoint repeat a request. A timer alone would take a stalled endpoint for an idle one.

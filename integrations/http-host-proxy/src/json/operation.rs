@@ -6,7 +6,7 @@ use callboard_proto::{
     host::v1::{self as proto, step_report, workflow_finish, workflow_request::Request},
     types::v1::CallError,
 };
-use serde::Deserialize;
+use serde::{Deserialize, de::IgnoredAny};
 
 use super::{
     empty,
@@ -214,6 +214,27 @@ pub(super) struct Operation {
     pub(super) request: proto::WorkflowRequest,
     /// True for a report whose body keeps running, and will be reported again.
     pub(super) is_running: bool,
+}
+
+impl Operation {
+    /// Replaces a report that is not valid. Status 400 would leave its attempt running.
+    pub(super) fn of_invalid_report(body: &[u8], cause: &str) -> Option<Self> {
+        #[derive(Deserialize)]
+        struct AnyReport {
+            index: u32,
+            name: String,
+            #[serde(rename = "report")]
+            _report: IgnoredAny,
+        }
+
+        let AnyReport { index, name, .. } = serde_json::from_slice(body).ok()?;
+        let outcome =
+            step_report::Outcome::InvalidResult(format!("its report is not valid: {cause}"));
+        let report = proto::StepReport { outcome: Some(outcome), ..<_>::default() };
+        let request = Some(Request::Report(report));
+        let request = proto::WorkflowRequest { index, name, request, ..<_>::default() };
+        Some(Self { request, is_running: false })
+    }
 }
 
 impl TryFrom<WorkflowRequest> for Operation {

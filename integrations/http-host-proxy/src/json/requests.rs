@@ -59,8 +59,11 @@ impl State {
             return Err(format!("request {index} was already answered; use a new `index`"));
         }
         let request = super::parse::<WorkflowRequest>(body).and_then(TryInto::try_into);
+        let request = request.or_else(|cause| {
+            Operation::of_invalid_report(body, &cause).ok_or_else(|| invalid(&cause))
+        });
         self.open.insert(index);
-        self.queued.insert(index, request.map_err(|cause| invalid(&cause)));
+        self.queued.insert(index, request);
         Ok(())
     }
 }
