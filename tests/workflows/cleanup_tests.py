@@ -49,6 +49,8 @@ def test_a_run_warns_of_an_undo_that_was_added_too_late(app, deployed):
     app.deploy(deployed)
     run.signal("go")
     assert warnings(run, "failed") == ["UNDO_SKIPPED"] * (deployed == "v2")
+    [row] = [it for it in app.node.run("workflows", "list").splitlines() if run.actor in it]
+    assert ("UNDO_SKIPPED" in row) == (deployed == "v2")
 
 
 @pytest.mark.parametrize("deployed", ["v1", "v2"])

@@ -197,7 +197,7 @@ impl CheckArgs {
         };
         let close = async {
             if let Some(session) = session {
-                session.close_after_drain().await;
+                session.drain().await;
             }
             std::future::pending().await
         };

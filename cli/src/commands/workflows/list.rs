@@ -55,12 +55,14 @@ pub(crate) struct ListArgs {
 
 impl Printable for ListedRun {
     const KIND: &'static str = "WorkflowRun";
-    const COLUMNS: &'static [&'static str] = &["RUN", "STATUS", "STARTED", "FINISHED"];
+    const COLUMNS: &'static [&'static str] = &["RUN", "STATUS", "STARTED", "FINISHED", "WARNINGS"];
 
     fn cells(&self) -> Vec<String> {
         let finished = output::time(self.finished_at.unwrap_or(0));
         let mark = if self.failing == Some(true) { " (failing)" } else { "" };
-        vec![self.name(), format!("{}{mark}", self.status), output::time(self.started_at), finished]
+        let status = format!("{}{mark}", self.status);
+        let reasons: Vec<_> = self.warnings.iter().flatten().map(|it| &*it.reason).collect();
+        vec![self.name(), status, output::time(self.started_at), finished, reasons.join(",")]
     }
 
     fn name(&self) -> String {

@@ -30,6 +30,14 @@ pub(crate) struct ListedRun {
     /// Set while an operation keeps failing.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) failing: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) warnings: Option<Vec<ListedWarning>>,
+}
+
+/// A warning without its message, which `describe` shows.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct ListedWarning {
+    pub(super) reason: String,
 }
 
 impl ListedRun {
@@ -185,8 +193,8 @@ impl<'a> RunQuery<'a> {
         }
         let failing = if self.only_failing { "AND failing = TRUE" } else { "" };
         let sql = format!(
-            "SELECT _key AS id, status, startedAt, finishedAt, failing WHERE status IN :statuses {failing} {range} \
-             ORDER BY startedAt DESC"
+            "SELECT _key AS id, status, startedAt, finishedAt, failing, warnings WHERE status IN :statuses {failing} \
+             {range} ORDER BY startedAt DESC"
         );
         json!({ "sql": sql, "parameters": parameters, "pageSize": self.page_size })
     }

@@ -117,7 +117,7 @@ pub(super) fn check_sdk(history: &History, request: &WorkflowRequest) -> Result<
 fn other_arguments(kind: Kind, name: &str) -> String {
     format!(
         "a replay has passed other arguments to the {kind} {name:?} than the first execution. Compute times, random values \
-         and outside data in a step, and guard a change of the code with `patched`"
+         and outside data in a step, and guard a change of the code, such as an added field, with `patched`"
     )
 }
 

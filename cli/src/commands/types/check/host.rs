@@ -200,13 +200,12 @@ impl Session {
         Err(invalid_host_error("disconnected before it had read the states"))
     }
 
-    /// Ends the session once the program shuts down. An earlier end would make it log a lost connection.
-    pub(super) async fn close_after_drain(mut self) {
+    /// Lets the program end the session when it shuts down. It would otherwise log a lost connection.
+    pub(super) async fn drain(mut self) {
         while let Ok(Some(frame)) = self.next().await {
             if matches!(frame, FromHost::Drain(_)) {
                 // The program may have exited already.
                 let _ = self.send_frame(ToHost::Drained(Drained {})).await;
-                return;
             }
         }
     }
