@@ -226,7 +226,10 @@ defmodule Callboard do
   @spec unsubscribe(pid()) :: :ok
   defdelegate unsubscribe(subscription), to: Subscription, as: :stop
 
-  defp scope(opts), do: opts[:client] || Scope.get() || Client.default()
+  defp scope(opts) do
+    Callboard.Workflow.ClientCalls.check()
+    opts[:client] || Scope.get() || Client.default()
+  end
 
   defp client!(opts, advice) do
     with %Context{} <- scope(opts),

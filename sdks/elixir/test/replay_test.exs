@@ -147,6 +147,7 @@ defmodule Callboard.ReplayTest do
       stored = %{
         "added" => old,
         "field" => Map.put(old, :number, 80),
+        "removed" => Map.put(%URI{host: "shop"}, :billed, 5),
         "module" => %{old | __struct__: OldURI}
       }
 
@@ -161,6 +162,22 @@ defmodule Callboard.ReplayTest do
     def run(wf, "agent") do
       {:ok, total} = Agent.start_link(fn -> 0 end)
       step!(wf, :add, fn -> Agent.update(total, &(&1 + 1)) end)
+    end
+
+    def run(wf, "counters") do
+      total = :counters.new(1, [])
+      step!(wf, :add, fn -> :counters.add(total, 1, 1) end)
+    end
+
+    def run(wf, "client in a step"),
+      do: step!(wf, :read, fn -> elem(Run.status({__MODULE__, wf.id}), 0) == :ok end)
+
+    def run(wf, "client"), do: elem(Run.status({__MODULE__, wf.id}), 0) == :ok
+
+    def run(wf, "old cause") do
+      step!(wf, :pay, fn -> {:error, [Map.delete(%URI{}, :port)]} end, retry: [attempts_max: 1])
+    rescue
+      error in Error -> error.cause == [%URI{}]
     end
 
     def run(wf, "table") do
@@ -327,6 +344,7 @@ defmodule Callboard.ReplayTest do
     for {change, expected} <- [
           added: [],
           field: ["FIELD_NOT_RESTORED"],
+          removed: ["FIELD_NOT_RESTORED"],
           module: ["FIELD_NOT_RESTORED"]
         ] do
       run = {flow, "#{id}-#{change}"}
@@ -335,12 +353,24 @@ defmodule Callboard.ReplayTest do
     end
   end
 
-  for input <- ["agent", "table"] do
+  test "a struct in a cause gets an added field", %{run: run} do
+    assert Run.run(run, "old cause") == {:ok, true}
+  end
+
+  test "the client warns only outside a step", %{run: {flow, id} = run} do
+    assert {:ok, _result} = Run.run(run, "client in a step")
+    assert warnings(run) == []
+    assert {:ok, _result} = Run.run({flow, id <> "-outside"}, "client")
+    assert [%{"message" => message}] = warnings({flow, id <> "-outside"})
+    assert message =~ "uses the client outside a step"
+  end
+
+  for input <- ["agent", "table", "counters"] do
     test "a step that captures the function's #{input} warns", %{run: {flow, id}} do
       run = {flow, id <> unquote(input)}
       {:ok, _result} = Run.run(run, unquote(input))
       assert {:ok, %{"warnings" => [%{"message" => message}]}} = Run.status(run)
-      assert message =~ ~s(the step "add" captures a process or an ETS table)
+      assert message =~ ~s(the step "add" captures a process, an ETS table or counters)
     end
   end
 

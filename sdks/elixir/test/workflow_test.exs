@@ -49,7 +49,7 @@ defmodule Callboard.WorkflowTest do
     end
 
     def run(wf, "random") do
-      client = %{connection: self(), opened_at: System.unique_integer()}
+      client = %{connection: make_ref(), opened_at: System.unique_integer()}
       same = %{day: ~D[2027-01-04], tags: MapSet.new([:a]), iodata: ["a" | "b"]}
       step!(wf, :same, fn -> is_map(client) and is_map(same) and wf.id end)
       order = %{lines: [%{"id" => System.unique_integer()}]}

@@ -208,6 +208,9 @@ defmodule Callboard.Turn do
       %{message: text} = error when is_binary(text) and not is_map_key(error, :term) ->
         text |> printable() |> String.split("\n") |> hd()
 
+      %ErlangError{original: {:error, _reason}} ->
+        "the code returned {:error, reason}; see `callboard #{command}`"
+
       %module{} ->
         "uncaught #{inspect(module)}; see `callboard #{command}`"
     end

@@ -26,17 +26,10 @@ defmodule Callboard.Workflow.Cause do
     loss = changed(stored, foreign?) || omitted(lost)
 
     cond do
-      not is_exception(stored) ->
-        {Map.get(stored, :reason), loss}
-
-      StoredStructs.defined?(stored.__struct__) ->
-        {struct(stored.__struct__, Map.from_struct(stored)), loss}
-
-      foreign? ->
-        {nil, nil}
-
-      true ->
-        {nil, loss}
+      not is_exception(stored) -> {StoredStructs.complete(Map.get(stored, :reason)), loss}
+      StoredStructs.defined?(stored.__struct__) -> {StoredStructs.complete(stored), loss}
+      foreign? -> {nil, nil}
+      true -> {nil, loss}
     end
   end
 
@@ -56,6 +49,10 @@ defmodule Callboard.Workflow.Cause do
     Enum.find_value(StoredStructs.changes(stored), fn
       {:missing, struct} ->
         if not foreign?, do: missing(struct)
+
+      # No handler can read that field, and an error is never stored again.
+      {:removed, _module, _fields} ->
+        nil
 
       {:renamed, module, fields} ->
         "has the fields #{inspect(fields)}, which #{inspect(module)} no longer has, and lacks " <>

@@ -25,13 +25,13 @@ defmodule Callboard.Workflow.Checkpoint do
 
   def load!(json), do: JSON.load!(json, "checkpoint")
 
-  @doc "Adapts a loaded checkpoint to the current structs, and warns of a rename."
+  @doc "Adapts a loaded checkpoint to the current structs, and warns of a loss."
   @spec restore(Workflow.t(), String.t(), term()) :: term()
   def restore(wf, step, checkpoint) do
     for change <- Enum.take(StoredStructs.changes(checkpoint), 1) do
       message =
         "the checkpoint of the step #{inspect(step)} has #{describe(change)}; if you have " <>
-          "renamed it, the step may repeat its work, so keep the old name until this run has finished"
+          "renamed or removed it, the step may repeat its work, so keep the old name until this run has finished"
 
       Execution.warn(wf, "FIELD_NOT_RESTORED", message)
     end
@@ -41,7 +41,7 @@ defmodule Callboard.Workflow.Checkpoint do
 
   defp describe({:missing, %module{}}), do: "the unknown struct #{inspect(module)}"
 
-  defp describe({:renamed, module, [field | _]}),
+  defp describe({_renamed_or_removed, module, [field | _]}),
     do: "the field #{inspect(field)}, which #{inspect(module)} no longer has"
 
   defp exact_json(%{@tag => _}), do: :error

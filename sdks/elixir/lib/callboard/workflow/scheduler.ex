@@ -6,7 +6,7 @@ defmodule Callboard.Workflow.Scheduler do
   require Logger
   alias Callboard.{Error, Scope}
   alias Callboard.Workflow.{Attempt, Branches, BranchMonitor, Channel, NativeChecks, Outcome}
-  alias Callboard.Workflow.{Processes, UnreadErrors, Wait}
+  alias Callboard.Workflow.{ClientCalls, Processes, UnreadErrors, Wait}
 
   # How often active processes are inspected while a response waits for them, and otherwise.
   @urgent_interval 1
@@ -274,6 +274,7 @@ defmodule Callboard.Workflow.Scheduler do
     {pid, monitor} =
       Scope.spawn_owned(fn ->
         receive do: ({:start, nil} -> :ok)
+        ClientCalls.enter_branch(scheduler)
         send(scheduler, {:call, {self(), nil}, {:ended, Outcome.capture(fun)}})
         # Linked tasks live on, because a replay must still reach their operations.
         # So does the function's own process, because an undo may use its tables.

@@ -14,8 +14,8 @@ defmodule Callboard.Workflow.SharedState do
   def check(wf, step, body) do
     if shares?([body], wf.execution, @terms_max) do
       message =
-        "the step #{inspect(step)} captures a process or an ETS table that the function has " <>
-          "created, and a replay creates another; pass values in :args, and return the step's results"
+        "the step #{inspect(step)} captures a process, an ETS table or counters of the " <>
+          "function, and a replay creates another; pass values in :args, and return the step's results"
 
       Execution.warn(wf, "ARGUMENTS_CHANGED", message)
     end
@@ -26,7 +26,7 @@ defmodule Callboard.Workflow.SharedState do
   defp shares?(terms, _execution, left) when terms == [] or left == 0, do: false
 
   defp shares?([term | rest], execution, left) do
-    started_by?(owner(term), execution, @ancestors_max) or
+    counters?(term) or started_by?(owner(term), execution, @ancestors_max) or
       shares?(rest ++ parts(term, left), execution, left - 1)
   end
 
@@ -36,6 +36,17 @@ defmodule Callboard.Workflow.SharedState do
   defp parts(tuple, count) when tuple_size(tuple) <= count, do: Tuple.to_list(tuple)
   defp parts([head | tail], _count), do: [head, tail]
   defp parts(_term, _count), do: []
+
+  # Counters have no owner, so those of the application count too.
+  defp counters?({:write_concurrency, counters}), do: is_reference(counters)
+
+  defp counters?(atomics) when is_reference(atomics) do
+    is_map(:atomics.info(atomics))
+  rescue
+    ArgumentError -> false
+  end
+
+  defp counters?(_term), do: false
 
   defp owner(table) when is_reference(table) do
     :ets.info(table, :owner)

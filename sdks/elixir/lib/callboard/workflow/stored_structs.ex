@@ -2,17 +2,17 @@ defmodule Callboard.Workflow.StoredStructs do
   @moduledoc false
   # Compares the structs in a stored term with their modules, which a deploy may have changed.
 
-  @type change :: {:missing, struct()} | {:renamed, module(), [atom()]}
+  @type change :: {:missing, struct()} | {:renamed | :removed, module(), [atom()]}
 
   @spec defined?(module()) :: boolean()
   def defined?(module),
     do: Code.ensure_loaded?(module) and function_exported?(module, :__struct__, 0)
 
-  @doc "Returns the structs, at any depth, that have been renamed or have a renamed field."
+  @doc "Returns the structs, at any depth, that are unknown or have unknown fields."
   @spec changes(term()) :: [change()]
   def changes(%module{} = stored) do
     if defined?(module),
-      do: renamed(stored, module.__struct__()) ++ changes(Map.from_struct(stored)),
+      do: unread(stored, module.__struct__()) ++ changes(Map.from_struct(stored)),
       else: [{:missing, stored}]
   end
 
@@ -36,12 +36,9 @@ defmodule Callboard.Workflow.StoredStructs do
 
   def complete(term), do: term
 
-  # A field that was only added or only removed is a compatible change.
-  defp renamed(%module{} = stored, current) do
-    unread = for {name, value} <- Map.drop(stored, Map.keys(current)), value != nil, do: name
-
-    if unread != [] and Map.drop(current, Map.keys(stored)) != %{},
-      do: [{:renamed, module, Enum.sort(unread)}],
-      else: []
+  defp unread(%module{} = stored, current) do
+    names = for {name, value} <- Map.drop(stored, Map.keys(current)), value != nil, do: name
+    kind = if Map.drop(current, Map.keys(stored)) == %{}, do: :removed, else: :renamed
+    if names == [], do: [], else: [{kind, module, Enum.sort(names)}]
   end
 end
