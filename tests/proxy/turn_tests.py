@@ -243,17 +243,19 @@ def test_ctrl_c_stops_the_whole_command_after_the_last_turn(node, endpoint, star
 
     endpoint.actions["last"] = last
     proxy = start_proxy("--", "sh", "-c", "sleep 600; true").ready()
-    eventually(lambda: len(descendants(proxy.process.pid)) == 2)
+    eventually(lambda: len(descendants(proxy.process.pid)) == 3)
     command = descendants(proxy.process.pid)
     assert node.call("T/k/last") is True
     eventually(lambda: not any(map(is_running, command)))
 
 
 def test_the_command_ends_when_the_proxy_is_killed(start_proxy):
-    proxy = start_proxy("--", "sleep", "600")
-    [command] = descendants(proxy.process.pid)
+    proxy = start_proxy("--", "sh", "-c", "sleep 600; true")
+    # The wrapper, its child, and the proxy's watchdog.
+    eventually(lambda: len(descendants(proxy.process.pid)) == 3)
+    processes = descendants(proxy.process.pid)
     proxy.process.kill()
-    eventually(lambda: not is_running(command))
+    eventually(lambda: not any(map(is_running, processes)))
 
 
 def test_the_proxy_exits_with_its_command(node):

@@ -9,7 +9,7 @@ use std::{
 
 use tokio::process::Command;
 
-use super::process_group::{ProcessGroup, send_signal};
+use super::process_group::{ProcessGroup, Watchdog, send_signal, start_watchdog};
 use crate::failure::{Exit, Failure};
 
 /// Changes to a child's environment. `None` removes a variable.
@@ -32,6 +32,7 @@ pub(in crate::commands) struct Child {
     is_detached: bool,
     /// Set if no process of the child's group may outlive this value.
     group: Option<ProcessGroup>,
+    watchdog: Option<Watchdog>,
 }
 
 /// One of the functions that start a [`Child`].
@@ -55,6 +56,7 @@ impl Child {
     ) -> Result<Self, Failure> {
         let mut child = Self::spawn(command, variables, detach)?;
         child.is_detached = true;
+        child.watchdog = child.process.as_ref().and_then(start_watchdog);
         Ok(child)
     }
 
@@ -82,7 +84,7 @@ impl Child {
         configure: fn(&mut Command),
     ) -> Result<Self, Failure> {
         let Some((program, arguments)) = command.split_first() else {
-            return Ok(Self { process: None, is_detached: false, group: None });
+            return Ok(Self { process: None, is_detached: false, group: None, watchdog: None });
         };
         let mut process = Command::new(program);
         for (name, value) in variables {
@@ -96,7 +98,7 @@ impl Child {
             let message = format!("cannot run {}: {error}", program.display());
             Failure::new(Exit::Other, "COMMAND", message)
         })?;
-        Ok(Self { process: Some(process), is_detached: false, group: None })
+        Ok(Self { process: Some(process), is_detached: false, group: None, watchdog: None })
     }
 
     /// Waits for the child to exit and returns its exit code. Never completes if there is no child.

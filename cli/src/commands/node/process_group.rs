@@ -2,7 +2,7 @@
 //!
 //! Commands such as `npm start` and `go run` start the host as their own child, and may exit without stopping it.
 
-use std::time::Duration;
+use std::{process::Stdio, time::Duration};
 
 use nix::{
     sys::{
@@ -65,6 +65,25 @@ impl ProcessGroup {
 impl Drop for ProcessGroup {
     fn drop(&mut self) {
         self.signal(libc::SIGKILL);
+    }
+}
+
+/// Starts a process that sends SIGTERM to the group of `leader` if this process is killed. The kernel can notify only the
+/// leader. Dropping the result ends the watch. An image without a shell gets none, but has no wrapper scripts either.
+pub(super) fn start_watchdog(leader: &tokio::process::Child) -> Option<Watchdog> {
+    let mut shell = tokio::process::Command::new("/bin/sh");
+    shell.args(["-c", "read line; kill -TERM -$0", &leader.id()?.to_string()]);
+    shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
+    shell.process_group(0).spawn().ok().map(Watchdog)
+}
+
+/// A shell that waits for the end of its input.
+pub(super) struct Watchdog(tokio::process::Child);
+
+impl Drop for Watchdog {
+    fn drop(&mut self) {
+        // This comes before its input is closed. It fails only if the shell has already exited.
+        let _ = self.0.start_kill();
     }
 }
 

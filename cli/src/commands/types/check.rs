@@ -199,7 +199,7 @@ impl CheckArgs {
             if let Some(session) = session {
                 session.drain().await;
             }
-            std::future::pending().await
+            std::future::pending::<()>().await;
         };
         tokio::select! {
             () = program.stop() => {}
