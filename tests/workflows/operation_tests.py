@@ -52,6 +52,7 @@ def test_a_restore_keeps_the_idempotency_keys_of_runs_that_a_run_starts(own, tmp
     own.use(Node(tmp_path / "data"))
     pay = step("pay")
     first = [signal("a"), child("unnamed", pay), tell("start", "Script/told/start", [pay])]
+    first.append(tell("new", "Script/daily/startNew", [pay]))
     parent = own.start(parallel(first, [signal("b"), child("c", pay, id="named")])).suspends("b")
     own.cli("backup", "--full", tmp_path / "backup")
     data = tmp_path / "restored"
@@ -62,11 +63,12 @@ def test_a_restore_keeps_the_idempotency_keys_of_runs_that_a_run_starts(own, tmp
             parent.signal(name)
         parent.result()
         own.run("told").result()
+        eventually(lambda: len(own.cli("workflows", "list", "--status", "completed")["items"]) == 5)
         lines = map(json.loads, (own.folder / "events").read_text().splitlines())
         return sorted((it["run"], it["key"]) for it in lines if it["event"] == "step")
 
     original = keys("ab")
-    assert len({key for _, key in original}) == 3
+    assert len({key for _, key in original}) == 4
     own.node.kill()
     own.close()
     own.use(Node(data))

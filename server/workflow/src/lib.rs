@@ -18,6 +18,7 @@ pub use context::{Changes, Context, Count, Now};
 pub use journal::{Entry, Event, Kind};
 pub use machine::{
     Asked, ENDS_STREAM_ENTRY, ForkSource, Repeats, Run, SEED_ENTRY, Start, check_signal_name, fork,
+    id_suffix,
     limiter::{LIMITER_PREFIX, Limiter},
     retry_policy,
 };

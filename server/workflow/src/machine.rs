@@ -69,7 +69,7 @@ pub use self::{
     errors::Repeats,
     fork::{ForkSource, fork},
     request::{check_signal_name, retry_policy},
-    sending::{ENDS_STREAM_ENTRY, SEED_ENTRY},
+    sending::{ENDS_STREAM_ENTRY, SEED_ENTRY, id_suffix},
 };
 use self::{
     ending::End, execution::Execution, history::History, idle_point::IdlePoint, setbacks::Setbacks,

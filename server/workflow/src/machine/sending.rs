@@ -5,7 +5,7 @@ use callboard_types::{
     ActorId, CallError, ErrorKind,
     access::PRINCIPAL_ENTRY,
     limits::{self, KEY_BYTES_MAX},
-    workflows::{SIGNAL_WITH_START, START},
+    workflows::{SIGNAL_WITH_START, START, START_NEW},
 };
 
 use super::{
@@ -135,7 +135,9 @@ pub(super) fn send(
     }
     let mut metadata: Metadata = call.metadata.clone().into_iter().collect();
     metadata.remove(PRINCIPAL_ENTRY);
-    if pending.kind == Kind::Child || matches!(call.action.as_str(), START | SIGNAL_WITH_START) {
+    if pending.kind == Kind::Child
+        || matches!(call.action.as_str(), START | START_NEW | SIGNAL_WITH_START)
+    {
         metadata.insert(SEED_ENTRY.into(), seed);
     }
     let ends_stream = metadata.remove(ENDS_STREAM_ENTRY).is_some();
@@ -187,5 +189,11 @@ fn check(
 fn child_id(parent: &str, name: &str, seed: &str) -> String {
     let readable = format!("{parent}.{}", name.replace('/', "."));
     let readable = &readable[..readable.floor_char_boundary(KEY_BYTES_MAX / 2)];
-    format!("{readable}.{}", &digest(&[seed])[..16])
+    format!("{readable}.{}", id_suffix(seed))
+}
+
+/// Returns the end of the id of a run that another run starts. It is the same after a restore.
+#[must_use]
+pub fn id_suffix(seed: &str) -> String {
+    digest(&[seed])[..16].to_owned()
 }

@@ -12,7 +12,7 @@ use callboard_types::{
 };
 use callboard_workflow::{
     Context, LIMITER_PREFIX, Limiter, MESSAGE_ACTION, Message, Metadata, Repeats, Run, SEED_ENTRY,
-    STEP_UPDATE_ACTION, Start, Status, Value, Waiter, fork,
+    STEP_UPDATE_ACTION, Start, Status, Value, Waiter, fork, id_suffix,
 };
 use prost::Message as _;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -95,7 +95,11 @@ pub(in crate::activation) fn handle(
             signal(run, cx, call, &name, Value(value.unwrap_or_default()))?;
             return Ok(started(actor, id, is_new, None));
         }
-        START_NEW => return new_id(id, &generate_id(Millis(cx.now.wall))).map(Answer::Start),
+        START_NEW => {
+            let given = call.metadata.get(SEED_ENTRY).filter(|_| call.caller().is_some());
+            let suffix = given.map_or_else(|| generate_id(Millis(cx.now.wall)), |it| id_suffix(it));
+            return new_id(id, &suffix).map(Answer::Start);
+        }
         START | RUN => {
             let input = value_of(call.argument.clone());
             let is_new = start(actor, cx, (call, input), None, seed)?;
