@@ -216,6 +216,21 @@ def test_parallel_waits_without_idle_checks_get_a_warning(node, execution, threa
     assert warnings(node) == ["IDLE_NOT_REPORTED"]
 
 
+def test_a_replay_gets_the_same_responses(execution):
+    turns, results = execution
+    error = {"reason": "NO", "metadata": dict.fromkeys("hgfedcba", "x")}
+    first = turns.get(timeout=TIMEOUT)
+    ask(first, 0, name="r/a/s", step={})
+    failed = ask(first, 1, name="r/a/s", report={"error": error})
+    won = ask(first, 2, name="r", race_branch="a")
+    ask(first, 3, name="now", sleep={})
+    results.put(b"")
+    second = turns.get(timeout=TIMEOUT)
+    replayed = ask(second, 0, name="r/a/s", step={})
+    assert list(replayed["error"]["metadata"]) == list(failed["error"]["metadata"])
+    assert ask(second, 1, name="r", race_branch="a")["ended_at_ms"] == won["ended_at_ms"]
+
+
 def test_a_busy_endpoint_gets_the_delay_that_it_requests(node, serve):
     times = []
 

@@ -132,7 +132,9 @@ const RETRY_FROM_WIRE = new Map<number, RetryAdvice>([
 
 /** Converts a protocol error to a `CallboardError`. @internal */
 export function errorFromWire(error: CallError): CallboardError {
-  const { metadata, details, crashed, replyMetadata } = error;
+  const { details, crashed, replyMetadata } = error;
+  // The order on the wire is random, and a workflow's replay must see the same one.
+  const metadata = Object.fromEntries(Object.entries(error.metadata).sort(([one], [other]) => (one < other ? -1 : 1)));
   if (error.fromActor) {
     const tryAgain = error.retry === Retry.SAFE && error.retryAfterMs;
     return new ActorError(error.code as Code, error.reason, error.message, { metadata, details, crashed, tryAgain, replyMetadata });

@@ -1,6 +1,6 @@
 //! The error object, which is the same in a turn's result and in the response to a nested call.
 
-use std::{collections::HashMap, fmt};
+use std::{collections::BTreeMap, fmt};
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use callboard_proto::types::v1::{CallError, Retry};
@@ -22,8 +22,9 @@ pub(super) struct Failure {
     code: Option<i32>,
     #[serde(default, deserialize_with = "lossy_text")]
     message: Option<String>,
+    // The keys are sorted, so that a workflow's replay sees the same order.
     #[serde(default, deserialize_with = "empty::object")]
-    metadata: Option<HashMap<String, String>>,
+    metadata: Option<BTreeMap<String, String>>,
     #[serde(default, deserialize_with = "empty::list")]
     details: Option<Vec<Detail>>,
     /// True if the call should be retried.
@@ -116,7 +117,7 @@ impl TryFrom<Failure> for CallError {
             retry_after_ms: from.retry_after_ms.unwrap_or_default(),
             from_actor: kind != FailureKind::Platform,
             crashed: kind == FailureKind::Exception,
-            metadata: from.metadata.unwrap_or_default(),
+            metadata: from.metadata.into_iter().flatten().collect(),
             ..Self::default()
         })
     }
@@ -140,7 +141,7 @@ impl From<CallError> for Failure {
             reason: Some(from.reason),
             code: Some(from.code),
             message: Some(from.message),
-            metadata: Some(from.metadata),
+            metadata: Some(from.metadata.into_iter().collect()),
             stack_trace: None,
         }
     }

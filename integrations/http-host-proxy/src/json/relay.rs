@@ -114,7 +114,7 @@ impl RunTurn for Relay {
             state: before.state.as_ref(),
             state_version: before.state_version,
             tags: before.tags,
-            metadata: &turn.metadata,
+            metadata: turn.metadata.iter().collect(),
             caller: turn.caller.as_ref().map(Into::into),
             read_only: turn.read_only,
             request_id: &turn.request_id,

@@ -1,6 +1,6 @@
 //! The request that describes a turn to the endpoint.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 use callboard_proto::types::v1::ActorId;
 use serde::Serialize;
@@ -22,7 +22,8 @@ pub(super) struct Turn<'a> {
     /// The version of the stored state; 0 if it has none.
     pub(super) state_version: u32,
     pub(super) tags: &'a HashMap<String, String>,
-    pub(super) metadata: &'a HashMap<String, String>,
+    // The keys are sorted, so that a workflow's replay sees the same order.
+    pub(super) metadata: BTreeMap<&'a String, &'a String>,
     /// The actor that made the call; null for a call from outside.
     pub(super) caller: Option<Actor<'a>>,
     /// True if the turn's changes and side effects are discarded.

@@ -1588,7 +1588,7 @@ type WorkflowResponse struct {
 	// request. It does not apply to a step that has a compensation, a limit, its own number of attempts or a name
 	// that was used.
 	Eager bool `protobuf:"varint,3,opt,name=eager,proto3" json:"eager,omitempty"`
-	// When the operation ended, in Unix milliseconds. It is the same in every replay.
+	// When the operation ended, in Unix milliseconds. It is the same in every replay, and 0 for a race.
 	EndedAtMs int64 `protobuf:"varint,4,opt,name=ended_at_ms,json=endedAtMs,proto3" json:"ended_at_ms,omitempty"`
 	// For a received signal, the principal that sent it. Empty if authentication is off.
 	Sender string `protobuf:"bytes,13,opt,name=sender,proto3" json:"sender,omitempty"`

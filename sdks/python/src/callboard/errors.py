@@ -150,7 +150,8 @@ class CallError(Exception):
             error.code,
             error.reason,
             error.message,
-            metadata=error.metadata,
+            # The order on the wire is random, and a workflow's replay must see the same one.
+            metadata=dict(sorted(error.metadata.items())),
             details=error.details,
             retry=error.retry,
             retry_after=error.retry_after_ms / 1000,

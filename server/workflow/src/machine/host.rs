@@ -198,6 +198,9 @@ impl HostLink {
     pub(super) fn respond_with(&mut self, cx: &mut Context<'_>, index: u32, entry: Entry) {
         self.expect_reaction();
         let error_class = entry.error.as_ref().map(|it| it.class.clone()).unwrap_or_default();
+        // The first execution can receive these outcomes before they have an entry.
+        let has_no_time = entry.kind == Some(Kind::Race) || entry.abandoned || entry.refused;
+        let ended_at_ms = if has_no_time { 0 } else { entry.at };
         let response = match (entry.kind.unwrap_or_default(), entry.error, entry.value) {
             (_, Some(error), _) => Some(Response::Error(error.to_proto())),
             _ if entry.abandoned => Some(Response::Error(Stop::Abandoned.error().to_proto())),
@@ -208,7 +211,7 @@ impl HostLink {
             _ => None,
         };
         let outcome = WorkflowResponse { index, response, error_class, ..Default::default() };
-        self.send(cx, WorkflowResponse { ended_at_ms: entry.at, sender: entry.by, ..outcome });
+        self.send(cx, WorkflowResponse { ended_at_ms, sender: entry.by, ..outcome });
     }
 
     fn expect_reaction(&mut self) {

@@ -3,9 +3,11 @@ package io.callboard.sdk;
 import com.google.protobuf.Any;
 import io.callboard.sdk.internal.IncompleteErrors;
 import java.time.Duration;
+import java.util.Collections;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
+import java.util.TreeMap;
 
 /**
  * The failure of a call. An error from the actor's own code is an {@link ActorError}. Any other {@code CallException}
@@ -46,7 +48,8 @@ public class CallException extends RuntimeException {
     this.reason = Objects.requireNonNull(reason, "reason");
     this.retry = Objects.requireNonNull(retry, "retry");
     this.retryAfter = Objects.requireNonNull(retryAfter, "retryAfter");
-    this.metadata = Map.copyOf(metadata);
+    // The order of Map.copyOf differs between processes, and a workflow's replay must see the same one.
+    this.metadata = Collections.unmodifiableMap(new TreeMap<>(Map.copyOf(metadata)));
     this.details = List.copyOf(details);
   }
 
