@@ -53,7 +53,8 @@ defmodule Callboard.WorkflowTest do
       same = %{day: ~D[2027-01-04], tags: MapSet.new([:a]), iodata: ["a" | "b"]}
       step!(wf, :same, fn -> is_map(client) and is_map(same) and wf.id end)
       order = %{lines: [%{"id" => System.unique_integer()}]}
-      step!(wf, :other, fn -> order end)
+      insert = Enum.random([fn -> order end])
+      step!(wf, :other, fn -> insert.() end)
 
       notify({:running, self()})
       signal!(wf, :approved)

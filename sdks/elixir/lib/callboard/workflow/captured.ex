@@ -3,20 +3,27 @@ defmodule Callboard.Workflow.Captured do
   # Describes the data that the function of a step captures, which a replay compares.
 
   # These limits bound the work for each step.
-  @items_max 32
-  @depth_max 5
-  @values_max 256
+  @items_max 256
+  @depth_max 8
+  @values_max 1_024
 
   @doc "Returns the field `captured` of a step's request."
   @spec describe(function()) :: %{optional(:captured) => String.t()}
   def describe(body) do
-    {:env, env} = Function.info(body, :env)
-    {shapes, values} = env |> Enum.map(&variable/1) |> Enum.unzip()
+    {shapes, values} = body |> variables(@depth_max) |> Enum.map(&variable/1) |> Enum.unzip()
 
     if Enum.all?(values, &(&1 == [])),
       do: %{},
       else: %{captured: "#{digest(shapes)}:#{digest(values)}"}
   end
+
+  # A wrapper such as a transaction captures the function that has the step's data.
+  defp variables(fun, depth) when is_function(fun) and depth > 0 do
+    {:env, env} = Function.info(fun, :env)
+    Enum.flat_map(env, &variables(&1, depth - 1))
+  end
+
+  defp variables(term, _depth), do: [term]
 
   # A deploy that adds a variable or a field changes only the shape.
   defp variable(term) do
@@ -52,8 +59,9 @@ defmodule Callboard.Workflow.Captured do
     pairs = map |> Map.delete(:__struct__) |> Enum.sort()
     {keys, values} = Enum.unzip(pairs)
 
+    # The other fields of a client can differ between hosts.
     cond do
-      Enum.any?(values, &service?/1) -> {[], []}
+      Enum.any?(values, &(handle?(&1) or (is_struct(map) and is_function(&1)))) -> {[], []}
       Enum.all?(keys, &is_atom/1) -> {Enum.map(keys, &"#{&1},"), values}
       true -> {[], pairs}
     end
@@ -61,9 +69,7 @@ defmodule Callboard.Workflow.Captured do
 
   defp parts(_term), do: {[], []}
 
-  # The other fields of a client or a handle can differ between hosts.
-  defp service?(term),
-    do: is_pid(term) or is_reference(term) or is_port(term) or is_function(term)
+  defp handle?(term), do: is_pid(term) or is_reference(term) or is_port(term)
 
   # Unlike `Enum.take/2`, this accepts improper lists, such as iodata.
   defp take([head | tail], count) when count > 0, do: [head | take(tail, count - 1)]
