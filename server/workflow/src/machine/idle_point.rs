@@ -17,9 +17,14 @@ impl IdlePoint {
     }
 
     pub(super) fn on_released(&mut self, kind: Kind, rank: Rank) {
-        if kind != Kind::Patch && rank.entry() >= self.0 {
+        if kind != Kind::Patch && self.precedes(rank) {
             self.0 = 0;
         }
+    }
+
+    /// Returns true if no earlier execution has received this outcome, and this one has not passed the point.
+    pub(super) fn precedes(&self, rank: Rank) -> bool {
+        !self.is_passed() && rank.entry() >= self.0
     }
 
     pub(super) fn is_passed(&self) -> bool {

@@ -59,9 +59,12 @@ impl Pacing {
     pub(super) fn may_patch_precede(&self, history: &History) -> bool {
         let is_on_old_path = !history.is_past_earlier_executions();
         let next = history.peek().filter(|it| is_on_old_path && it.0 != Rank::FIRST);
-        // Sequential code pays nothing until it has such a patch.
-        next.is_some_and(|(_, next)| {
-            self.expects_patches || next.since < self.ended_at || history.waiters() > 1
+        // Parallel branches can leave a journal that looks sequential, so the first new outcome always waits.
+        next.is_some_and(|(rank, next)| {
+            self.expects_patches
+                || next.since < self.ended_at
+                || history.waiters() > 1
+                || self.has_released && history.idle_point.precedes(rank)
         })
     }
 

@@ -7,5 +7,6 @@ mod fixture;
 mod formats;
 mod limiter;
 mod limits;
+mod patches;
 mod replay;
 mod requests_in_transit;
