@@ -75,6 +75,14 @@ def test_a_restore_keeps_the_idempotency_keys_of_runs_that_a_run_starts(own, tmp
     assert keys("ba") == sorted(2 * original)
 
 
+def test_a_run_that_an_import_replaces_gets_a_warning(app, tmp_path):
+    run = app.start(signal("go")).suspends("go")
+    app.cli("export", tmp_path / "runs", "--key", run.id)
+    run.signal("go").result()
+    app.cli("import", tmp_path / "runs", "--on-conflict", "replace")
+    assert [it["reason"] for it in run.state()["warnings"]] == ["RUN_REPLACED"]
+
+
 def test_imported_runs_continue(app, own, tmp_path):
     waiting = app.start(step("a", value=1), signal("go")).waits("go")
     sleeping = app.start(step("a", value=1), sleep("nap", DAY)).suspends("nap")

@@ -277,8 +277,8 @@ impl Run {
     }
 
     /// Records that the run has been imported.
-    pub fn on_imported(&mut self, cx: &mut Context<'_>) {
-        lifecycle::on_imported(cx, &mut self.state);
+    pub fn on_imported(&mut self, cx: &mut Context<'_>, replaces_run: bool) {
+        lifecycle::on_imported(cx, &mut self.state, replaces_run);
     }
 
     // === the execution ===

@@ -172,18 +172,13 @@ pub(super) fn signal(
     state.unread_signals += 1;
     state.unread_bytes += value.size();
     count_unread(&mut state.unread, &entry.name);
+    // New code may wait for this signal. Not every host reveals a deploy.
     let is_first_unread = state.unread.get(&entry.name) == Some(&1);
     cx.record(entry);
-    if is_needed || is_first_unread && may_have_other_code(cx, state) {
+    if is_needed || is_first_unread {
         wake(cx, state);
     }
     Ok(())
-}
-
-/// Returns true if the function may have changed since the run began, so that it now waits for other signals.
-fn may_have_other_code(cx: &Context<'_>, state: &RunState) -> bool {
-    let is_between_deploys = cx.builds.is_empty() && state.input_build != 0;
-    is_between_deploys || cx.builds.iter().any(|it| *it != state.input_build)
 }
 
 pub(super) fn check_input(
@@ -307,7 +302,12 @@ fn schedule_try(cx: &Context<'_>, blocked: &mut Blocked) {
 }
 
 /// An imported run must not act on the runs and limits of the system from which it was copied, or of any other.
-pub(super) fn on_imported(cx: &mut Context<'_>, state: &mut RunState) {
+pub(super) fn on_imported(cx: &mut Context<'_>, state: &mut RunState, replaces_run: bool) {
+    if replaces_run && !state.status.is_finished() {
+        let text = "an import or a restore has replaced this run with a copy. It repeats the steps and calls that it had made \
+                    since, and its limits may have granted its permits to other runs";
+        warn(cx, state, "RUN_REPLACED", text.into());
+    }
     let peers = state.waiting.0.iter_mut().filter_map(|it| it.peer.as_mut());
     let permits = state.permits.iter_mut().chain(state.stragglers.permits_mut());
     let permits = permits.chain(state.returned_permits.permits_mut());

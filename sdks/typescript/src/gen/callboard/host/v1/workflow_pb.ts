@@ -488,7 +488,7 @@ export type WorkflowResponse = Message<"callboard.host.v1.WorkflowResponse"> & {
    */
   eager: boolean;
 
-  /** When the operation ended, in Unix milliseconds. It is the same in every replay. */
+  /** When the operation ended, in Unix milliseconds. It is the same in every replay, and 0 for a race. */
   endedAtMs: bigint;
 
   /** For a received signal, the principal that sent it. Empty if authentication is off. */
