@@ -78,7 +78,8 @@ def test_a_restore_keeps_the_idempotency_keys_of_runs_that_a_run_starts(own, tmp
 def test_a_run_that_an_import_replaces_gets_a_warning(app, tmp_path):
     run = app.start(signal("go")).suspends("go")
     app.cli("export", tmp_path / "runs", "--key", run.id)
-    run.signal("go").result()
+    run.signal("go")
+    run.result()
     app.cli("import", tmp_path / "runs", "--on-conflict", "replace")
     assert [it["reason"] for it in run.state()["warnings"]] == ["RUN_REPLACED"]
 

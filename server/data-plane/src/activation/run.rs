@@ -56,6 +56,8 @@ pub(super) struct WorkflowActor {
     pub(super) role: Role,
     /// True if the actor's encoded state is older than `role`. Encoding it once per commit is cheaper.
     pub(super) is_state_stale: bool,
+    /// True if an import has replaced a run's state, and its journal is still to come.
+    is_replacing: bool,
     /// The session of the latest execution.
     pub(super) host: Option<Arc<SessionLink>>,
     /// The data for the turn that is being dispatched.
@@ -97,7 +99,16 @@ impl WorkflowActor {
             Ok(role) => role,
             Err(error) => Role::Unusable(format!("its state cannot be read: {error}")),
         };
-        *self = Self { role, reads: self.reads, ..Self::default() };
+        *self =
+            Self { role, reads: self.reads, is_replacing: self.is_replacing, ..Self::default() };
+    }
+
+    /// Handles an imported state or journal.
+    pub(super) fn on_imported(&mut self, cx: &mut Context<'_>, replaces_run: bool) {
+        self.is_replacing |= replaces_run;
+        if let Role::Run(run) = &mut self.role {
+            run.on_imported(cx, std::mem::take(&mut self.is_replacing));
+        }
     }
 
     pub(super) fn run(&self) -> Option<&Run> {

@@ -179,14 +179,13 @@ impl Activation {
         };
         self.encode_workflow(env);
         let before = self.state.revision();
-        let replaces_run = matches!(operation, AdminOperation::Import { .. })
-            && self.built_in.workflow_mut().is_some_and(|actor| actor.run().is_some());
+        let had_run = self.built_in.workflow_mut().is_some_and(|actor| actor.run().is_some());
         let has_run = self.run_admin_operation(env, operation, fx);
         if self.state.revision() != before && operation != AdminOperation::Project {
             self.load_workflow(env, fx);
             if matches!(operation, AdminOperation::Import { .. } | AdminOperation::ImportLog) {
                 self.step_workflow(env, fx, |actor, cx| {
-                    actor.run_mut().into_iter().for_each(|run| run.on_imported(cx, replaces_run));
+                    actor.on_imported(cx, had_run && operation != AdminOperation::ImportLog);
                 });
             }
         }
