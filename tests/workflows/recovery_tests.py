@@ -275,6 +275,16 @@ def test_a_fork_names_what_it_repeats_and_explains_a_mismatch(app, key):
     assert f'a fork of "{run.id}"' in app.run(key).blocked()["message"]
 
 
+def test_a_deploy_can_lower_the_attempts_of_a_waiting_step(app):
+    limits = {"v1": 5, "v2": 1}
+    steps = {name: [step("a", throws=1, attempts=it, pause_ms=30_000)] for name, it in limits.items()}
+    run = app.start(version(**steps)).waits("a", "retrying")
+    app.deploy("v2")
+    app.node.advance(60_000)
+    assert "lowered" in run.reaches("failed")["error"]["message"]
+    assert run.names() == ["a"]
+
+
 def test_a_run_whose_step_keeps_failing_stands_out(app):
     failing = app.start(step("a", throws=3, pause_ms=10_000)).waits("a", "retrying")
     assert app.cli("workflows", "list", "--failing")["items"] == []

@@ -13,6 +13,7 @@ use super::{
 };
 use crate::{
     context::{Context, Count},
+    pending::Pending,
     state::{Blocked, RunState},
     value::{Failure, Value},
 };
@@ -174,9 +175,25 @@ fn fail(
     if pending.is_compensation() {
         policy.attempts_max = u32::MAX;
     }
-    let uncounted = if policy.attempts_max == 1 { 0 } else { pending.uncounted };
-    match policy.pause_after(pending.attempts.saturating_sub(uncounted)) {
+    match next_pause(pending, &policy) {
         Some(pause_ms) => operations.retry(cx, at, error, pause_ms.max(wait_ms)),
         None => operations.end(cx, at, Outcome::Uncertain(error)),
     }
+}
+
+fn next_pause(pending: &Pending, policy: &RetryPolicy) -> Option<u64> {
+    let uncounted = if policy.attempts_max == 1 { 0 } else { pending.uncounted };
+    policy.pause_after(pending.attempts.saturating_sub(uncounted))
+}
+
+/// Returns the error of a step that has waited for an attempt which the deployed code no longer allows.
+pub(super) fn exhausted(pending: &Pending, step: &StepOperation) -> Option<Failure> {
+    let (reason, message) = pending.last_error.split_once(": ")?;
+    let may_continue = step.started
+        || pending.is_compensation()
+        || next_pause(pending, &retry_policy(step.retry.as_ref())).is_some();
+    (!may_continue).then(|| {
+        let text = format!("{message}. A deploy has since lowered the step's number of attempts");
+        Failure { reason: reason.to_owned(), ..Failure::new(ErrorKind::OutcomeUnknown, text) }
+    })
 }

@@ -36,9 +36,12 @@ pub(super) fn retry(
     }
     let mut repeats = Repeats::default();
     for pending in &mut state.waiting.0 {
-        if pending.invalid_result.take_if(|_| options.force).is_some()
-            || pending.state == Phase::Retrying
-        {
+        let is_forced = pending.invalid_result.take_if(|_| options.force).is_some();
+        if is_forced {
+            // The attempt is then not subject to the retry policy.
+            pending.last_error.clear();
+        }
+        if is_forced || pending.state == Phase::Retrying {
             pending.state = Phase::Ready;
             pending.due_at = None;
             repeats.add(&pending.name);

@@ -91,6 +91,9 @@ impl Starter {
             Request::Step(step) if pending.state == Phase::Interrupted => {
                 return fail_interrupted(cx, &mut state.waiting, at, step);
             }
+            Request::Step(step) if let Some(error) = reports::exhausted(pending, step) => {
+                return state.waiting.end(cx, at, Outcome::Uncertain(error));
+            }
             Request::Step(StepOperation { limit: Some(limit), .. }) | Request::Permit(limit)
                 if pending.peer.is_none() =>
             {
