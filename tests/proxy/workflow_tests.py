@@ -12,7 +12,7 @@ import pytest
 
 from endpoint import callback
 from endpoint import response as http_response
-from processes import OPENER, ROOT, TIMEOUT, Node, eventually
+from processes import CALLBOARD, OPENER, ROOT, TIMEOUT, Node, eventually, run
 
 VALUE_BYTES_MAX = 1 << 20
 ONCE = {"retry": {"attempts_max": 1}}
@@ -229,6 +229,13 @@ def test_a_replay_gets_the_same_responses(execution):
     replayed = ask(second, 0, name="r/a/s", step={})
     assert list(replayed["error"]["metadata"]) == list(failed["error"]["metadata"])
     assert ask(second, 1, name="r", race_branch="a")["ended_at_ms"] == won["ended_at_ms"]
+
+
+def test_a_check_refuses_the_port_of_the_deployed_endpoint(node, endpoint, execution):
+    program = [CALLBOARD, "proxy", endpoint.url, "--", "sleep", "600"]
+    checked = run("--server", node.address, "types", "check", "T", "--", *program)
+    assert checked.returncode == 1
+    assert "already listens" in checked.stderr
 
 
 def test_a_busy_endpoint_gets_the_delay_that_it_requests(node, serve):

@@ -12,6 +12,9 @@ use tokio::process::Command;
 use super::process_group::{ProcessGroup, Watchdog, send_signal, start_watchdog};
 use crate::failure::{Exit, Failure};
 
+/// Tells a proxy that `types check` has started it.
+pub(in crate::commands) const CHECK_VARIABLE: &str = "_CALLBOARD_CHECK";
+
 /// Changes to a child's environment. `None` removes a variable.
 pub(in crate::commands) type Variables = Vec<(&'static str, Option<String>)>;
 
@@ -68,13 +71,13 @@ impl Child {
         Ok(child)
     }
 
-    /// Starts the command with its stdout redirected to stderr, so that it does not mix with the CLI's data.
+    /// Starts the program of a check. Its stdout is redirected to stderr, so that it does not mix with the CLI's data.
     pub(in crate::commands) fn start_quietly(
         command: &[OsString],
         server: SocketAddr,
     ) -> Result<Self, Failure> {
         Self::spawn(command, node_variables(server, false), |process| {
-            process.stdout(io::stderr());
+            process.stdout(io::stderr()).env(CHECK_VARIABLE, "1");
         })
     }
 

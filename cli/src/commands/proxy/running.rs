@@ -5,7 +5,7 @@ use std::{ffi::OsString, net::SocketAddr, process::ExitCode};
 use callboard_proxy::{Dialect, Error, Proxy, Settings};
 
 use crate::{
-    commands::node::child::{Child, StartChild, Variables},
+    commands::node::child::{CHECK_VARIABLE, Child, StartChild, Variables},
     failure::{Exit, Failure},
 };
 
@@ -27,6 +27,9 @@ impl LocalHost {
     ) -> Result<Self, Failure> {
         let mut proxy = None;
         if let Some(settings) = settings {
+            if !command.is_empty() && std::env::var_os(CHECK_VARIABLE).is_some() {
+                check_port_is_free(&settings.endpoint.address()).await?;
+            }
             let started = Proxy::start(&settings).await?;
             let Settings { endpoint, secret, dialect, .. } = settings;
             variables.extend(match dialect {
@@ -68,6 +71,17 @@ impl LocalHost {
         }
         self.child.stop().await;
     }
+}
+
+/// Keeps `types check` from testing the deployed endpoint instead of the command's. Elsewhere, a web server may already
+/// listen in front of the command.
+async fn check_port_is_free(address: &str) -> Result<(), Failure> {
+    if tokio::net::TcpStream::connect(address).await.is_err() {
+        return Ok(());
+    }
+    let text =
+        format!("another process already listens on {address}, so the check would test its code");
+    Err(Failure::new(Exit::Other, "LISTEN", text).advice("give the checked endpoint another port"))
 }
 
 impl From<Error> for Failure {
