@@ -61,6 +61,14 @@ const FUNCTIONS: Record<string, [run: (wf: Workflow) => Promise<unknown>, warnin
     /^NATIVE_CLOCK: The function calls Date.now at workflow-captures.test.[jt]s:\d+/,
   ],
   "a new date": [async () => new Date().toISOString(), /^NATIVE_CLOCK: The function calls new Date\(\) at workflow-captures.test.[jt]s:\d+/],
+  "a new date in a statement": [
+    async (wf) => {
+      await wf.now("start");
+      const times = { end: new Date() };
+      return times.end.getFullYear();
+    },
+    /^NATIVE_CLOCK: The function calls new Date/,
+  ],
   "nothing but a random number": [async () => Math.random(), /^NATIVE_RANDOM: The function calls Math.random at workflow-captures/],
   "nothing but an id": [async () => randomUUID(), /^NATIVE_RANDOM: The function calls randomUUID at workflow-captures/],
   "nothing but a global id": [async () => crypto.randomUUID(), /^NATIVE_RANDOM: The function calls randomUUID at workflow-captures/],
@@ -68,8 +76,7 @@ const FUNCTIONS: Record<string, [run: (wf: Workflow) => Promise<unknown>, warnin
   "a date that a step has read": [
     async (wf) => {
       const day = new Date(await wf.step("read", () => new Date()));
-      assert.ok(day instanceof Date && z.date().safeParse(day).success);
-      return wf.step("print", () => day.constructor === Date || assert.fail("the step sees another class"));
+      assert.ok(day.constructor === Date && z.date().safeParse(day).success);
     },
     /^$/,
   ],

@@ -100,20 +100,15 @@ function unstable(call: UnstableCall): Hook {
   };
 }
 
-/** Libraries compare types with `Date`, so only the application's code in a workflow function gets the wrapper. */
+/** Programs compare types with `Date`, so it cannot be wrapped. Only the reads of the global variable are watched. */
 function watchDate(): void {
   let current = Date;
-  const handler: ProxyHandler<DateConstructor> = {
-    construct(native, args, target) {
-      if (args.length === 0) {
-        currentOrigin()?.branches?.unstableValues.check("new Date()");
-      }
-      return Reflect.construct(native, args, target);
-    },
-  };
   const get = (): DateConstructor => {
     const branches = currentOrigin()?.branches;
-    return branches?.isOpen && branches.unstableValues.isOwnDateUse() ? new Proxy(current, handler) : current;
+    if (branches?.isOpen) {
+      branches.unstableValues.checkDateUse();
+    }
+    return current;
   };
   Reflect.defineProperty(globalThis, "Date", { configurable: true, get, set: (replacement) => (current = replacement) });
 }

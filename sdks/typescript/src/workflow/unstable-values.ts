@@ -1,5 +1,8 @@
 /** Warns if a workflow function reads the clock or draws a random value outside a step. */
+import { readFileSync } from "node:fs";
+
 import type { Branches } from "./branches.js";
+import type { Frame } from "./call-site.js";
 import { callSite } from "./call-site.js";
 
 const CLOCK = { reason: "NATIVE_CLOCK", advice: "Use wf.now, or move the call into a step." };
@@ -7,6 +10,12 @@ const RANDOM = { reason: "NATIVE_RANDOM", advice: "Move the call into a step." }
 const WARNINGS = { "Date.now": CLOCK, "new Date()": CLOCK, "Math.random": RANDOM, randomUUID: RANDOM, randomInt: RANDOM };
 /** How many calls, and how many uses of `Date`, one execution checks, because each check takes a stack trace. */
 const CHECKS_MAX = 100;
+const SITES_MAX = 1_000;
+const STATEMENT_LINES_MAX = 10;
+const DATE = /\bDate\b(\(\))?/g;
+
+/** Whether the code at each place that has used `Date` reads the clock. */
+const clockSites = new Map<string, boolean>();
 
 export type UnstableCall = keyof typeof WARNINGS;
 
@@ -23,13 +32,41 @@ export class UnstableValues {
   check(call: UnstableCall): void {
     const site = ++this.#calls > CHECKS_MAX ? undefined : callSite();
     if (site?.isOfLibrary === false) {
-      const { reason, advice } = WARNINGS[call];
-      this.#branches.warn(reason, `The function calls ${call}${site.place}, which has another value in a replay. ${advice}`);
+      this.#warn(call, site.place);
     }
   }
 
-  /** Returns true if the code that is reading the global `Date` is the application's own. */
-  isOwnDateUse(): boolean {
-    return ++this.#dateUses <= CHECKS_MAX && !callSite().isOfLibrary;
+  /** Warns if the code that is reading the global variable `Date` is `new Date()`. */
+  checkDateUse(): void {
+    const site = ++this.#dateUses > CHECKS_MAX ? undefined : callSite();
+    if (site?.isOfLibrary === false && site.frame !== undefined && readsClock(site.frame)) {
+      this.#warn("new Date()", site.place);
+    }
+  }
+
+  #warn(call: UnstableCall, place: string): void {
+    const { reason, advice } = WARNINGS[call];
+    this.#branches.warn(reason, `The function calls ${call}${place}, which has another value in a replay. ${advice}`);
+  }
+}
+
+function readsClock({ file, line, column }: Frame): boolean {
+  const key = `${file}:${line}:${column}`;
+  if (!clockSites.has(key) && clockSites.size < SITES_MAX) {
+    const [own = "", ...next] = readLines(file).slice(Number(line) - 1, Number(line) - 1 + STATEMENT_LINES_MAX);
+    const at = Number(column) - 1;
+    // The runtime attributes a read to the start of its statement, or to the last call of an arrow function's expression.
+    const nearest = own[at - 1] === "." ? own.slice(0, at).match(DATE)?.at(-1) : [own.slice(at), ...next].join().match(DATE)?.[0];
+    clockSites.set(key, nearest === "Date()");
+  }
+  return clockSites.get(key) === true;
+}
+
+/** Returns nothing if the source is not deployed. */
+function readLines(file: string): string[] {
+  try {
+    return readFileSync(file.startsWith("file:") ? new URL(file) : file, "utf8").split("\n");
+  } catch {
+    return [];
   }
 }
