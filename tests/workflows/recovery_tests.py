@@ -276,9 +276,8 @@ def test_a_fork_names_what_it_repeats_and_explains_a_mismatch(app, key):
 
 
 def test_a_deploy_can_lower_the_attempts_of_a_waiting_step(app):
-    limits = {"v1": 5, "v2": 1}
-    steps = {name: [step("a", throws=1, attempts=it, pause_ms=30_000)] for name, it in limits.items()}
-    run = app.start(version(**steps)).waits("a", "retrying")
+    old, new = ([step("a", throws=1, attempts=it, pause_ms=30_000)] for it in (5, 1))
+    run = app.start(version(v1=old, v2=new)).waits("a", "retrying")
     app.deploy("v2")
     app.node.advance(60_000)
     assert "lowered" in run.reaches("failed")["error"]["message"]

@@ -3,7 +3,7 @@
 use callboard_proto::host::v1::{
     SleepOperation, workflow_request::Request, workflow_response::Response,
 };
-use callboard_workflow::Run;
+use callboard_workflow::Message;
 
 use crate::fixture::{Fixture, step, value};
 
@@ -18,7 +18,7 @@ fn the_first_new_outcome_does_not_overtake_the_patch_of_another_branch() {
     flow.wait(500);
     flow.answer_idle_check();
     flow.wait(60_000);
-    flow.apply(Run::on_timer);
+    flow.apply(|run, cx| run.on_message(cx, Message::Wake).expect("a timer"));
     let mut flow = flow.after_crash();
     flow.is_prompt = false;
     assert_eq!(flow.request("ship", step()), [value("ship", "1")]);
