@@ -621,7 +621,7 @@ class WorkflowResponse(_message.Message):
     that was used.
     """
     ended_at_ms: _builtins.int
-    """When the operation ended, in Unix milliseconds. It is the same in every replay."""
+    """When the operation ended, in Unix milliseconds. It is the same in every replay, and 0 for a race."""
     sender: _builtins.str
     """For a received signal, the principal that sent it. Empty if authentication is off."""
     error_class: _builtins.str
