@@ -29,11 +29,11 @@ def serve(endpoint, start_proxy):
 
 
 @pytest.fixture
-def execution(node, serve):
+def execution(node, serve, request):
     """Starts the run T/r. Returns the queues of the endpoint's turns, and of their results."""
     turns = queue.Queue()
     results = queue.Queue()
-    serve(lambda turn: turns.put(turn) or results.get())
+    serve(lambda turn: turns.put(turn) or results.get(), *getattr(request, "param", []))
     node.call("T/r/start")
     return turns, results
 
@@ -181,6 +181,7 @@ def test_a_watch_is_answered_after_its_turn(node, execution, tmp_path):
         assert (response["sequence"], response["stop_within_ms"]) == (1, 5000)
 
 
+@pytest.mark.parametrize("execution", [[], ["--", "sleep", "600"]], indirect=True)
 def test_the_attempt_of_a_dead_endpoint_is_counted_and_retried(node, execution):
     turns, results = execution
     first = turns.get(timeout=TIMEOUT)

@@ -74,6 +74,8 @@ def check(program, state, events, acknowledged):
         name = warning["message"].split('"')[1].split("/")[-1]
         if warning["reason"] == "RESULT_AFTER_TIMEOUT":
             assert "timeout_ms" in program.steps[name], warning
+        elif warning["reason"] == "ATTEMPT_LOST":
+            assert "undo" in program.steps[name] and state["status"] != "completed", warning
         else:
             assert warning["reason"] in ("STEP_NOT_AWAITED", "OVERLAPPING_WAITS"), warning
             assert name in program.native_rivals, warning

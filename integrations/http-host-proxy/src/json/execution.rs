@@ -31,7 +31,7 @@ pub(super) struct Execution {
     pub(super) attempts: Arc<Attempts>,
     /// Cancelled when the endpoint's requests must get status 410.
     pub(super) ended: CancellationToken,
-    /// True if the endpoint can outlive the proxy.
+    /// False if the proxy has started the endpoint.
     is_remote: bool,
     idle: IdleChecks,
     sent: Mutex<Sent>,
@@ -148,7 +148,8 @@ impl Execution {
             }
             Some(Request::Step(step)) => {
                 step.sends_updates = turn.supports_updates();
-                step.is_remote = self.is_remote;
+                // Without an open request, even a started endpoint may not notice that its proxy has died.
+                step.is_remote = self.is_remote || !self.idle.is_reported();
                 self.sent
                     .lock()
                     .policies

@@ -66,6 +66,11 @@ impl IdleChecks {
         self.has_started.send_replace(true);
     }
 
+    /// Returns true if the endpoint keeps a request `idle` open.
+    pub(super) fn is_reported(&self) -> bool {
+        self.relayed.lock().is_enabled
+    }
+
     pub(super) fn on_parallel_operation(&self) {
         self.relayed.lock().has_branches = true;
     }

@@ -80,13 +80,16 @@ pub(super) fn summarise(cx: &mut Context<'_>, state: &mut RunState) {
     state.returned_permits.release_unused(cx, (&state.token, &state.waiting), &state.stragglers);
     state.stragglers.prune(&state.token, &state.waiting, !state.returned_permits.is_empty());
     let has_compensated = state.compensated && state.failed_from.is_some();
-    if let Some(name) = state.stragglers.overtaken(&state.waiting, has_compensated) {
-        let text = format!(
-            "the proxy has not reported the end of an attempt of the step {name:?}. If the endpoint kept running it, it may \
-             take effect after the step's next attempt or its undo, so check that effect"
-        );
-        warn(cx, state, "ATTEMPT_LOST", text);
+    if let Some(name) = state.stragglers.overtaken(cx.now.wall, &state.waiting, has_compensated) {
+        warn(cx, state, "ATTEMPT_LOST", lost_attempt_message(name));
     }
+}
+
+pub(super) fn lost_attempt_message(name: &str) -> String {
+    format!(
+        "no host has reported the end of an attempt of the step {name:?}. If that attempt kept running, it may take effect \
+         after the step's next attempt or its undo, so check that effect"
+    )
 }
 
 /// Adds a warning, unless the run has one with this reason.

@@ -133,12 +133,26 @@ impl Stragglers {
     }
 
     /// Returns a step that has been repeated or compensated, although an attempt that no host reports may still run.
-    pub(super) fn overtaken(&self, operations: &Operations, has_compensated: bool) -> Option<&str> {
+    ///
+    /// A lost host may be frozen instead of dead, so any attempt counts if it is compensated before its timeout has passed.
+    pub(super) fn overtaken(
+        &self,
+        now: i64,
+        operations: &Operations,
+        has_compensated: bool,
+    ) -> Option<&str> {
         let is_repeated = |lost: &Straggler| {
             operations.iter().any(|it| it.name == lost.name && it.attempts > lost.attempt)
         };
-        let mut unobserved = self.0.iter().filter(|it| it.is_remote && it.lost_at.is_none());
-        unobserved.find(|it| it.undo && has_compensated || is_repeated(it)).map(|it| &*it.name)
+        let is_overtaken = |lost: &&Straggler| {
+            let is_undone = lost.undo && has_compensated;
+            if lost.is_remote {
+                is_undone || is_repeated(lost)
+            } else {
+                is_undone && now < lost.until
+            }
+        };
+        self.0.iter().filter(|it| it.lost_at.is_none()).find(is_overtaken).map(|it| &*it.name)
     }
 
     pub(super) fn holds(&self, permit: &Waiter) -> bool {

@@ -239,6 +239,11 @@ fn on_straggler(
             && state.compensated
             && state.failed_from.is_some()
             && straggler.undo_at.is_none();
+        if undo {
+            // The repeated compensation makes this warning obsolete.
+            let obsolete = lifecycle::lost_attempt_message(&update.name);
+            state.warnings.retain(|it| it.message != obsolete);
+        }
         let entry =
             Entry { name: update.name, attempts: update.attempt, ..Entry::new(Event::EndedLate) };
         cx.record(Entry { value, undo, ..entry });

@@ -2,8 +2,8 @@
 
 use callboard_proto::{
     host::v1::{
-        StepOperation, StepReport, StepUpdate, StepUpdateResult, workflow_request::Request,
-        workflow_response::Response,
+        StepOperation, StepReport, StepUpdate, StepUpdateResult, WorkflowFinish, workflow_finish,
+        workflow_request::Request, workflow_response::Response,
     },
     types::v1::{CallError, Retry, RetryPolicy},
 };
@@ -133,6 +133,28 @@ fn only_the_silence_that_the_node_could_notice_loses_an_attempt() {
     assert!(
         matches!(&responses[..], [(_, Some(Response::Error(it)))] if it.reason == "TURN_CRASHED_HOST")
     );
+}
+
+#[test]
+fn the_undo_of_a_lost_attempt_warns_until_the_attempt_is_reported() {
+    for (waited_ms, warnings) in [(0, 1), (limits::STEP_OVERRUN_WAIT_MIN_MS, 0)] {
+        let mut flow = Fixture::start();
+        flow.request_with_undo("a", step(1, 30_000));
+        let mut flow = flow.after_crash();
+        flow.request_with_undo("a", step(1, 30_000));
+        let responses = pass(&mut flow, limits::STEP_SILENCE_MAX_MS / 1_000 + 1);
+        let [(_, Some(Response::Error(error)))] = &responses[..] else { panic!("{responses:?}") };
+        flow.request("b", step(1, 0));
+        flow.wait(waited_ms);
+        flow.request("b", report("1"));
+        assert_eq!(flow.run.state().warnings, []);
+
+        let outcome = Some(workflow_finish::Outcome::Failure(error.clone()));
+        flow.request("", Request::Finish(WorkflowFinish { outcome, ..Default::default() }));
+        assert_eq!(flow.run.state().warnings.len(), warnings);
+        update(&mut flow, Some("late"));
+        assert_eq!(flow.run.state().warnings, []);
+    }
 }
 
 #[test]

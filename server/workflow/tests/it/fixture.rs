@@ -113,12 +113,21 @@ impl Fixture {
     }
 
     pub(crate) fn request(&mut self, name: &str, request: Request) -> Responses {
+        self.submit(name, request, false)
+    }
+
+    pub(crate) fn request_with_undo(&mut self, name: &str, request: Request) -> Responses {
+        self.submit(name, request, true)
+    }
+
+    fn submit(&mut self, name: &str, request: Request, has_undo: bool) -> Responses {
         let index = u32::try_from(self.names.len()).expect("few requests");
         self.names.push(name.into());
         let request = WorkflowRequest {
             index,
             name: name.into(),
             request: Some(request),
+            has_undo,
             ..Default::default()
         };
         self.apply(|run, cx| run.on_request(cx, request.into()))
