@@ -177,6 +177,9 @@ fn not_started(config: &Config, error: &Error) -> Failure {
         Error::Store(_) if message.contains("; set store.url to th") => {
             ("STORE", "see docs/moving-the-store.md")
         }
+        Error::Store(_) if message.contains("would lose acknowledged commits") => {
+            ("STORE", "change this setting of the database, and start the node again")
+        }
         Error::Store(_) if config.store.is_shared() => (
             "STORE",
             "check that the database at store.url is reachable and belongs to this cluster",

@@ -136,9 +136,9 @@ pub(in crate::commands) fn report(
     let data = config.node.data.display().to_string();
     global.reporter().paragraph(&format!(
         "recovered cluster {cluster_id} with node {node} in {data}; the epochs of {shards} shards were read from the \
-         store. It replaces cluster {former_cluster_id}, whose nodes can no longer use this store.\nStart the node \
-         with `callboard serve` and the same settings. For a multi-node cluster, add --bootstrap-expect 1, then start \
-         the other nodes with --join and empty data directories"
+         store. It replaces cluster {former_cluster_id}, whose nodes can no longer use this store. Stop them if \
+         they still run on another one.\nStart the node with `callboard serve` and the same settings. For a multi-node \
+         cluster, add --bootstrap-expect 1, then start the other nodes with --join and empty data directories"
     ));
     let recovery =
         Recovery { cluster_id, former_cluster_id, node_id: *node, data, shards: *shards, time };
