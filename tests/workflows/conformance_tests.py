@@ -266,6 +266,15 @@ def test_a_draining_host_finishes_its_step(app, key):
     assert run.names() == ["a"]
 
 
+def test_a_race_without_its_stored_winner_blocks_the_run(app):
+    run = app.start(version(v1=[race("r", a=[])], v2=[race("r", b=[])]), signal("go")).waits("go")
+    app.deploy("v2")
+    run.signal("go")
+    assert re.search("race.*winn", run.blocked()["exception"]["message"])
+    app.deploy("v1")
+    assert run.result()[0][0]["winner"] == "a"
+
+
 def test_changed_code_blocks_runs_until_a_corrected_deploy(app):
     old = [step("a", value=1)]
     changes = {"b": [catch(step("b"))], "new": [step("new"), *old], "a": [sleep("a", 1)], "go": []}

@@ -165,6 +165,8 @@ class Script:
             name: scheduler.start(self.scope(name).run, do) for name, do in programs.items()
         }
         winner = scheduler.first([scheduler.start(report, name) for name in branches]).result()
+        if winner not in branches:
+            raise LookupError(f"the race lacks its stored winner, the branch {winner!r}")
         return {"winner": winner, "value": scheduler.first([branches[winner]]).result()}
 
     def step(self, named: Json, it: Json) -> Any:

@@ -124,12 +124,16 @@ public sealed class WorkflowContext
         }).ToList();
         _ = Execution.ObserveAsync(Task.WhenAll(reports));
         var winner = (await await Task.WhenAny(reports)).Winner!;
-        _execution.Requests.Branches.Unread.OnRaceWon(running[winner].Task);
+        if (!running.TryGetValue(winner, out var won))
+        {
+            throw new InvalidOperationException($"The race \"{name}\" lacks its stored winner, the branch \"{winner}\".");
+        }
+        _execution.Requests.Branches.Unread.OnRaceWon(won.Task);
         foreach (var (branch, task) in running.Where(it => it.Key != winner).Select(it => it.Value))
         {
             _ = _execution.Requests.Branches.FollowLoserAsync(branch, task);
         }
-        return (winner, await running[winner].Task);
+        return (winner, await won.Task);
     }
 
     /// <summary>Waits for a permit, which the run holds until it releases it, ends or restarts.</summary>

@@ -261,6 +261,8 @@ class Workflow:
         for branch, rival in rivals.items():
             if branch != winner:
                 rival.lose(self._execution.failed_cleanups)
+        if winner not in tasks:
+            raise RuntimeError(f"race {name!r} lacks its stored winner, the branch {winner!r}")
         return winner, await tasks[winner]
 
     async def limit(self, name: str, limit: Limit) -> None:
