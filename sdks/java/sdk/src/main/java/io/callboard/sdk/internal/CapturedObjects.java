@@ -32,7 +32,7 @@ final class CapturedObjects {
   CapturedObjects(Object body) {
     List<Object> captured = reachable(body, Class::isSynthetic);
     Set<Object> direct = identitySet(captured);
-    lambda = captured.stream().map(Object::getClass).filter(type -> type.isSynthetic() && !isOfSdk(type)).findFirst().orElse(null);
+    lambda = captured.stream().map(Object::getClass).filter(type -> type.isSynthetic() && !isWrapper(type)).findFirst().orElse(null);
     for (Object object : reachable(body, type -> type.isSynthetic() || isBean(type))) {
       Object state = stateOf(object);
       if (state != null) {
@@ -78,7 +78,7 @@ final class CapturedObjects {
     return lambda != null && !type.isSynthetic() && !type.isArray() && !type.isEnum() && hasSameOrigin(type, lambda);
   }
 
-  private static boolean isOfSdk(Class<?> type) {
+  private static boolean isWrapper(Class<?> type) {
     return hasSameOrigin(type, CapturedObjects.class);
   }
 
@@ -89,6 +89,10 @@ final class CapturedObjects {
 
   private static List<String> ownerOf(Class<?> type) {
     return Arrays.stream(type.getPackageName().split("\\.")).limit(2).toList();
+  }
+
+  private static boolean isOfSdk(Class<?> type) {
+    return type.getPackageName().equals(CapturedObjects.class.getPackageName());
   }
 
   /** Returns null for an object that is not watched. */
