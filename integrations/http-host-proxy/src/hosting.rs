@@ -159,6 +159,11 @@ impl Hosting {
         draining.join_all().await;
     }
 
+    /// Returns the host that takes new turns.
+    pub(crate) fn current(&self) -> Option<Host> {
+        self.state.lock().host.clone().ok()
+    }
+
     pub(crate) fn is_serving(&self) -> bool {
         self.state.lock().host.is_ok()
     }

@@ -83,14 +83,15 @@ impl JsonProxy {
         let own_url: HttpUrl = listen.to_string().parse()?;
         let endpoint =
             Arc::new(Endpoint::new(url.clone(), JSON, secret.clone(), endpoint_ca.as_deref())?);
+        let hosting = Arc::new(Hosting::new(settings));
+        let callback_url = callback_url.unwrap_or(&own_url).to_string();
         Ok(Self {
             system: settings.system.clone(),
             discoveries: Discoveries::new(Arc::clone(&endpoint)).into(),
             endpoint,
             limit: Semaphore::new(settings.concurrency.get().into()).into(),
-            callbacks: Callbacks::new(&callback_url.unwrap_or(&own_url).to_string(), !is_child)
-                .into(),
-            hosting: Hosting::new(settings).into(),
+            callbacks: Callbacks::new(&callback_url, !is_child, &hosting).into(),
+            hosting,
             registered: Mutex::default(),
             is_remote: !is_child,
         })

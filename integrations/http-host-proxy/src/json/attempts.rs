@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
-use callboard::raw::RunningAttempt;
+use callboard::raw::{Host, RunningAttempt};
 use callboard_proto::host::v1::{self as proto, workflow_response::Response};
 use serde::Deserialize;
 use tokio::{
@@ -113,7 +113,7 @@ impl Attempts {
     }
 
     /// Reports an attempt again if it was taken for lost. Without a number, this applies to the step's latest attempt.
-    fn resume(self: &Arc<Self>, name: &str, number: Option<u32>) {
+    fn resume(self: &Arc<Self>, name: &str, number: Option<u32>, host: Option<&Host>) {
         let mut resumed = None;
         self.0.send_modify(|state| {
             let matching = state
@@ -124,7 +124,8 @@ impl Attempts {
                 matching.max_by_key(|(key, _)| key.1).filter(|(_, it)| it.is_lost())
             {
                 let phase = watch::Sender::new(Phase::Reported);
-                *attempt = Arc::new(Attempt { raw: attempt.raw.resume(), is_resumed: true, phase });
+                *attempt =
+                    Arc::new(Attempt { raw: attempt.raw.resume(host), is_resumed: true, phase });
                 resumed = Some(Arc::clone(attempt));
             }
         });
@@ -161,10 +162,15 @@ impl Attempts {
     }
 
     /// Ends the step's attempt if it is overdue or lost.
-    pub(super) fn on_late_report(self: &Arc<Self>, name: &str, report: proto::StepReport) {
+    pub(super) fn on_late_report(
+        self: &Arc<Self>,
+        name: &str,
+        report: proto::StepReport,
+        host: Option<&Host>,
+    ) {
         // The node would not count a lost attempt whose report is empty.
         if report.outcome.is_some() {
-            self.resume(name, None);
+            self.resume(name, None, host);
         }
         let state = self.0.borrow();
         let attempts = state.running.iter().filter(|(key, _)| key.0 == name);
@@ -174,8 +180,12 @@ impl Attempts {
     }
 
     /// Returns false if the attempt is not running.
-    pub(super) fn on_update(self: &Arc<Self>, update: AttemptUpdate) -> Result<bool, String> {
-        self.resume(&update.name, Some(update.number));
+    pub(super) fn on_update(
+        self: &Arc<Self>,
+        update: AttemptUpdate,
+        host: Option<&Host>,
+    ) -> Result<bool, String> {
+        self.resume(&update.name, Some(update.number), host);
         let Some(attempt) = self.0.borrow().running.get(&(update.name, update.number)).cloned()
         else {
             return Ok(false);

@@ -6,13 +6,13 @@
 use std::{
     collections::{HashMap, HashSet},
     sync::{
-        Arc,
+        Arc, Weak,
         atomic::{AtomicU32, Ordering},
     },
     time::Duration,
 };
 
-use callboard::raw::FIRST_READ_INDEX;
+use callboard::raw::{FIRST_READ_INDEX, Host};
 use callboard_proto::{host::v1::TurnCall, types::v1::CallError};
 use http::{Method, StatusCode};
 use parking_lot::Mutex;
@@ -33,6 +33,7 @@ use super::{
 use crate::{
     errors::{INTERNAL, invalid_request, rejection},
     exchange::Exchange,
+    hosting::Hosting,
     listener::{self, Request, Response},
 };
 
@@ -76,8 +77,10 @@ pub(super) struct CallResult {
 /// The running turns, by token. The host's credits bound their number.
 pub(super) struct Callbacks {
     base_url: String,
-    /// True if the endpoint can outlive the proxy.
+    /// False if the proxy has started the endpoint.
     is_remote: bool,
+    /// The reference is weak, because the host's handler owns the callbacks.
+    hosting: Weak<Hosting>,
     turns: Mutex<HashMap<u128, Arc<RunningTurn>>>,
     late: Arc<LateCallbacks>,
 }
@@ -103,10 +106,11 @@ pub(super) struct Grant {
 }
 
 impl Callbacks {
-    pub(super) fn new(base_url: &str, is_remote: bool) -> Self {
+    pub(super) fn new(base_url: &str, is_remote: bool, hosting: &Arc<Hosting>) -> Self {
         Self {
             base_url: base_url.trim_end_matches('/').to_owned(),
             is_remote,
+            hosting: Arc::downgrade(hosting),
             turns: Mutex::default(),
             late: Arc::default(),
         }
@@ -157,7 +161,7 @@ impl Callbacks {
                 && !report.is_running()
                 && let Ok(report) = report.try_into()
             {
-                attempts.on_late_report(&name, report);
+                attempts.on_late_report(&name, report, self.host().as_ref());
             }
             return refuse(StatusCode::GONE, "the turn has ended, or it runs in another proxy");
         };
@@ -203,7 +207,12 @@ impl Callbacks {
 
     async fn update_attempt(&self, token: u128, request: Request) -> Result<bool, String> {
         let Some(attempts) = self.late.attempts(token) else { return Ok(false) };
-        attempts.on_update(read(request, "update").await?)
+        let update = read(request, "update").await?;
+        attempts.on_update(update, self.host().as_ref())
+    }
+
+    fn host(&self) -> Option<Host> {
+        self.hosting.upgrade()?.current()
     }
 
     async fn report_missed(&self, token: u128, request: Request) -> Result<bool, String> {

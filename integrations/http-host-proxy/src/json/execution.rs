@@ -186,7 +186,7 @@ impl Execution {
         let name = request.name.clone();
         let Some(attempt) = self.attempts.get(&name) else {
             if !is_running {
-                self.attempts.on_late_report(&name, report);
+                self.attempts.on_late_report(&name, report, None);
             }
             return forward(turn, request);
         };

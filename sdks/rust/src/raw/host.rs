@@ -150,6 +150,7 @@ pub struct Host {
     cluster: Arc<Cluster>,
     startup: watch::Receiver<Startup>,
     stopped: CancellationToken,
+    session_runtime: runtime::Handle,
     _stop_on_drop: Arc<DropGuard>,
 }
 
@@ -173,12 +174,13 @@ impl Host {
             Config { options, registrations, handler, dialer, instance_id, updates, runtime };
         let (cluster, startup) = Cluster::new(config);
         let stopped = CancellationToken::new();
-        spawn_thread(cluster.clone(), stopped.clone()).map_err(|error| {
+        let session_runtime = spawn_thread(cluster.clone(), stopped.clone()).map_err(|error| {
             Error::platform(Code::Internal, "INTERNAL", format!("cannot start the host: {error}"))
         })?;
         Ok(Self {
             cluster,
             startup,
+            session_runtime,
             _stop_on_drop: Arc::new(stopped.clone().drop_guard()),
             stopped,
         })
@@ -231,13 +233,14 @@ impl fmt::Debug for Host {
     }
 }
 
-fn spawn_thread(cluster: Arc<Cluster>, stopped: CancellationToken) -> io::Result<()> {
+fn spawn_thread(cluster: Arc<Cluster>, stopped: CancellationToken) -> io::Result<runtime::Handle> {
     let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
+    let handle = runtime.handle().clone();
     thread::Builder::new().name("callboard-host".to_owned()).spawn(move || {
         let _report_stop = stopped.drop_guard_ref();
         runtime.block_on(stopped.run_until_cancelled(cluster.serve()));
         // Do not wait for a DNS lookup that is still running.
         runtime.shutdown_background();
     })?;
-    Ok(())
+    Ok(handle)
 }

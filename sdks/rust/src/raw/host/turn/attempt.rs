@@ -1,6 +1,6 @@
 //! An attempt of a step. It belongs to the host, which reports it to the cluster also after its turn has ended.
 
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{fmt, pin::pin, sync::Arc, time::Duration};
 
 use callboard_proto::{
     host::v1::{CallOperation, StepReport, StepUpdate, StepUpdateResult, step_report::Outcome},
@@ -8,13 +8,18 @@ use callboard_proto::{
 };
 use futures::{FutureExt, StreamExt, stream::FuturesUnordered};
 use tokio::{
+    runtime::Handle,
     sync::{Notify, watch},
     time::{Instant, sleep, sleep_until, timeout},
 };
 use tokio_util::{sync::CancellationToken, task::task_tracker::TaskTrackerToken};
 
 use super::{TurnHandle, stream_write::is_transient, turn_is_over};
-use crate::{ActorId, Payload, Result, RetryPolicy, error::SizeLimit, raw::host::updates::Updates};
+use crate::{
+    ActorId, Payload, Result, RetryPolicy,
+    error::SizeLimit,
+    raw::host::{Host, updates::Updates},
+};
 
 pub(super) const UPDATE_INTERVAL: Duration = Duration::from_secs(1);
 /// How long the host keeps an attempt whose updates do not reach its run.
@@ -29,12 +34,19 @@ const CHECKPOINT_BYTES_MAX: u32 = 16 << 10;
 const WRITE_RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// An attempt for which the host sends updates. Its owner must call [`end`](Self::end) or [`forget`](Self::forget).
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct RunningAttempt(Arc<Shared>);
 
-#[derive(Debug)]
+impl fmt::Debug for RunningAttempt {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("RunningAttempt").field(&self.0.identity).finish()
+    }
+}
+
 struct Shared {
     turn: TurnHandle,
+    /// The sessions of the host that reports the attempt.
+    updates: Arc<Updates>,
     /// The fields that are the same in all updates.
     identity: StepUpdate,
     progress: watch::Sender<Progress>,
@@ -79,30 +91,10 @@ impl TurnHandle {
         number: u32,
         retry: Option<RetryPolicy>,
     ) -> RunningAttempt {
-        let attempt = RunningAttempt(Arc::new(Shared {
-            turn: self.clone(),
-            identity: StepUpdate {
-                name: name.to_owned(),
-                attempt: number,
-                retry,
-                ..self.identity()
-            },
-            progress: watch::Sender::default(),
-            update_now: Notify::new(),
-            stop: CancellationToken::new(),
-            forgotten: CancellationToken::new(),
-        }));
+        let identity =
+            StepUpdate { name: name.to_owned(), attempt: number, retry, ..self.identity() };
         let link = &self.0.run.link;
-        let work = link.updates.work.token();
-        // A body that can no longer be reported is aborted. That includes a host that stops, and drops this task.
-        let abort = attempt.0.stop.clone().drop_guard();
-        let reported = attempt.clone();
-        link.session_runtime.spawn(async move {
-            let _abort = abort;
-            let _forget = reported.0.forgotten.drop_guard_ref();
-            reported.0.forgotten.run_until_cancelled(reported.send_updates(work)).await;
-        });
-        attempt
+        RunningAttempt::start(self.clone(), identity, &link.updates, &link.session_runtime)
     }
 
     /// Returns `None` while the cluster has an older node.
@@ -119,6 +111,33 @@ impl TurnHandle {
 }
 
 impl RunningAttempt {
+    fn start(
+        turn: TurnHandle,
+        identity: StepUpdate,
+        updates: &Arc<Updates>,
+        runtime: &Handle,
+    ) -> Self {
+        let attempt = Self(Arc::new(Shared {
+            turn,
+            updates: Arc::clone(updates),
+            identity,
+            progress: watch::Sender::default(),
+            update_now: Notify::new(),
+            stop: CancellationToken::new(),
+            forgotten: CancellationToken::new(),
+        }));
+        let work = updates.work.token();
+        // A body that can no longer be reported is aborted. That includes a host that stops, and drops this task.
+        let abort = attempt.0.stop.clone().drop_guard();
+        let reported = attempt.clone();
+        runtime.spawn(async move {
+            let _abort = abort;
+            let _forget = reported.0.forgotten.drop_guard_ref();
+            reported.0.forgotten.run_until_cancelled(reported.send_updates(work)).await;
+        });
+        attempt
+    }
+
     /// Sets the checkpoint that the next attempt receives. Fails if it has more than 16 KiB.
     pub fn set_checkpoint(&self, checkpoint: Payload) -> Result<()> {
         SizeLimit::Payload.check("checkpoint", checkpoint.data.len(), CHECKPOINT_BYTES_MAX)?;
@@ -185,7 +204,7 @@ impl RunningAttempt {
     /// Records how the body has ended. An empty report stands for an abort. Only the first call counts.
     pub fn end(&self, mut report: StepReport) {
         self.0.turn.fit_report(&mut report);
-        let updates = &self.0.turn.0.run.link.updates;
+        let updates = &self.0.updates;
         let is_shutdown = updates.aborting.is_cancelled();
         report.after_abort |= updates.drain_timed_out.is_cancelled() && self.is_stopped();
         if let Some(Outcome::Error(error)) = &report.outcome
@@ -215,11 +234,16 @@ impl RunningAttempt {
         self.0.forgotten.cancel();
     }
 
-    /// Begins the updates of a forgotten attempt again, because its body was not lost after all.
+    /// Begins the updates of a forgotten attempt again, because its body was not lost after all. The host of its turn
+    /// may have drained in the meantime, so pass the host that has replaced it, if there is one.
     #[must_use]
-    pub fn resume(&self) -> Self {
-        let StepUpdate { name, attempt, retry, .. } = &self.0.identity;
-        let resumed = self.0.turn.begin_attempt(name, *attempt, retry.clone());
+    pub fn resume(&self, host: Option<&Host>) -> Self {
+        let link = &self.0.turn.0.run.link;
+        let (updates, runtime) = match host {
+            Some(host) => (&host.cluster.config.updates, &host.session_runtime),
+            None => (&link.updates, &link.session_runtime),
+        };
+        let resumed = Self::start(self.0.turn.clone(), self.0.identity.clone(), updates, runtime);
         resumed.detach();
         resumed
     }
@@ -264,7 +288,7 @@ impl RunningAttempt {
         if !turn.supports_updates() {
             return turn.cancelled().await;
         }
-        let mut registrations = turn.0.run.link.updates.registrations.subscribe();
+        let mut registrations = self.0.updates.registrations.subscribe();
         let mut turn_end = pin!(turn.cancelled().fuse());
         let mut drain_release = pin!(self.release_after_abort(work).fuse());
         let mut drain_end = pin!(self.abort_after_drain().fuse());
@@ -300,7 +324,7 @@ impl RunningAttempt {
 
     /// Aborts the body at the end of a drain, and keeps the sessions open for an unconfirmed checkpoint.
     async fn abort_after_drain(&self) {
-        let updates = &self.0.turn.0.run.link.updates;
+        let updates = &self.0.updates;
         let _flush = updates.flushes.token();
         updates.aborting.cancelled().await;
         self.stop();
@@ -326,7 +350,7 @@ impl RunningAttempt {
             };
             (update, progress.checkpoint_count)
         };
-        let result = self.0.turn.0.run.link.updates.send(update).await;
+        let result = self.0.updates.send(update).await;
         let result = result.filter(|it| it.error.is_none())?;
         self.0
             .progress
