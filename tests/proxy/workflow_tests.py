@@ -278,6 +278,33 @@ def test_a_body_that_outlives_its_connection_is_reported_again(node, execution):
     assert warnings(node) == ["RESULT_AFTER_ABORT"]
 
 
+@pytest.mark.parametrize("execution", [["--discovery-interval", "100ms"]], indirect=True)
+def test_a_lost_attempt_is_reported_after_a_new_manifest(node, endpoint, execution):
+    turns, results = execution
+    first = turns.get(timeout=TIMEOUT)
+    ask(first, 0, name="s", step=ONCE)
+    results.put(b"")
+    second = turns.get(timeout=TIMEOUT)
+    endpoint.manifest = {"version": "next"}
+    results.put({"error": {"kind": "platform", "reason": "BUSY", "retry": True}})
+    eventually(lambda: ["next" in it for it in node.run("hosts", "list").splitlines()[1:]] == [True])
+    assert callback(second, "heartbeat")[0] == 410
+    assert callback(first, "attempt", name="s", number=1, report={"value": 7})[0] == 200
+    while (response := ask(turns.get(timeout=TIMEOUT), 0, name="s", step=ONCE))["status"] == 410:
+        pass
+    assert response["value"] == 7
+
+
+def test_a_replay_that_calls_another_system_warns(node, execution):
+    turns, results = execution
+    tell = {"type": "T", "key": "other", "action": "cancel"}
+    ask(turns.get(timeout=TIMEOUT), 0, name="t", tell=tell)
+    for system, expected in [("default", []), ("staging", ["ARGUMENTS_CHANGED"])]:
+        results.put(b"")
+        ask(turns.get(timeout=TIMEOUT), 0, name="t", tell=tell | {"system": system})
+        eventually(lambda expected=expected: warnings(node) == expected)
+
+
 def test_a_run_warns_if_it_compensates_an_attempt_that_may_still_run(node, execution):
     turns, results = execution
     step = {"name": "s", "step": ONCE, "has_undo": True}

@@ -109,6 +109,9 @@ pub struct Entry {
     /// The operation's signal, actor and action, child workflow or limit, or the winner of a race.
     #[serde(skip_serializing_if = "is_default")]
     pub target: String,
+    /// The system to which a call, a tell or a child was sent. It is empty for the run's own, and unknown in format 1.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) system: Option<Box<str>>,
     /// The id of a child run.
     #[serde(skip_serializing_if = "is_default")]
     pub child: String,

@@ -240,8 +240,11 @@ impl Blocked {
     }
 
     pub(crate) fn by_exception(exception: Failure) -> Box<Self> {
-        let text =
-            "the workflow function raised an exception outside a step; deploy corrected code";
+        let text = if exception.reason == "ENDPOINT_BAD_RESPONSE" {
+            "the HTTP endpoint has not answered an execution with a valid result; deploy corrected code"
+        } else {
+            "the workflow function raised an exception outside a step; deploy corrected code"
+        };
         Box::new(Self { exception: Some(exception), ..*Self::new("EXCEPTION", text.into()) })
     }
 

@@ -111,6 +111,9 @@ async fn an_undo_warns_of_a_body_that_another_host_has_dropped() {
     started.notified().await;
     node.deploy(host()).await.unwrap();
     node.client().workflow(FLOW, "ended").start(&()).await.unwrap();
-    assert_ends(&node, "dropped", "failed", &["STEP_DROPPED", "book"]).await;
+    let dropped = node.client().workflow(FLOW, "dropped");
+    dropped.result().await.unwrap_err();
+    let warnings = dropped.details().await.unwrap().warnings;
+    assert!(warnings.iter().any(|it| it.reason == "STEP_DROPPED" && it.message.contains("book")));
     assert_ends(&node, "ended", "failed", &[]).await;
 }

@@ -41,6 +41,8 @@ pub(super) struct History {
     pub(super) idle_point: IdlePoint,
     /// The JSON arguments of the calls and children that the code has not requested yet.
     pub(super) sent: BTreeMap<String, Value>,
+    /// The systems to which they were sent.
+    pub(super) systems: BTreeMap<String, Box<str>>,
     /// The run of which this one is a fork, and the number of copied entries.
     source: Option<(String, u64)>,
     /// The number of entries.
@@ -62,6 +64,7 @@ impl History {
             {
                 history.sent.insert(entry.name.clone(), argument.clone());
             }
+            history.systems.extend(entry.system.clone().map(|it| (entry.name.clone(), it)));
             match voided.contains(&history.len) {
                 true => history.skip(&entry),
                 false => history.apply(entry),

@@ -24,6 +24,7 @@ pub(super) fn check(
 ) -> Result<(), Box<Blocked>> {
     let name = &request.name;
     let sent = history.sent.remove(name);
+    let system = history.systems.remove(name);
     let Some(known) = history.get_mut(name) else { return Ok(()) };
     known.needs_signal =
         matches!(&request.request, Some(Request::Signal(wait)) if wait.timeout_ms.is_none());
@@ -56,9 +57,22 @@ pub(super) fn check(
     if request.has_undo && known.lacks_undo {
         history.undo.added = Some(name.clone());
     }
+    let Some(Request::Call(call) | Request::Tell(call) | Request::Child(call)) = &request.request
+    else {
+        return Ok(());
+    };
+    let own_system = cx.actor[0];
+    let resolve = |system: &str| if system.is_empty() { own_system } else { system }.to_owned();
+    let requested = resolve(call.target.as_ref().map_or("", |it| &it.system));
+    if let Some(stored) = system.as_deref().map(resolve).filter(|it| *it != requested) {
+        let text = format!(
+            "the {kind} {name:?} was sent to the system {stored:?}, but a replay has requested the system {requested:?}. The \
+             run uses the stored outcome; guard such a change with `patched`"
+        );
+        warn(cx, state, "ARGUMENTS_CHANGED", text);
+    }
     // This only warns, because programs for release 0.2.0 may put a time or a random id into an argument.
-    if let Some(Request::Call(call) | Request::Tell(call) | Request::Child(call)) = &request.request
-        && let Some((sent, given)) = sent.zip(call.payload.clone().map(Value))
+    if let Some((sent, given)) = sent.zip(call.payload.clone().map(Value))
         && sent != given
         && sent.fingerprint() != given.fingerprint()
     {

@@ -134,8 +134,8 @@ pub(super) fn invalid_result(operations: &Operations) -> Option<Box<Blocked>> {
     let (name, problem) =
         operations.iter().find_map(|it| Some((&it.name, it.invalid_result.as_ref()?)))?;
     let text = format!(
-        "the step {name:?} has run, but its result cannot be stored. Deploy corrected code, and then repeat the step with \
-         `callboard workflows retry --force`, or cancel the run"
+        "the step {name:?} has run, but its result or error cannot be stored. Deploy corrected code, and then repeat the \
+         step with `callboard workflows retry --force`, or cancel the run"
     );
     let mut blocked = Blocked::new(ErrorKind::InvalidStepResult.reason(), text);
     blocked.requested.clone_from(name);

@@ -148,7 +148,8 @@ pub(super) fn send(
     }
     pending.peer = (pending.kind == Kind::Child).then(|| target.clone());
     if pending.attempts == 1 {
-        cx.record(Entry { value: Some(argument.clone()), ..pending.entry(Event::Sent) });
+        let system = Some(if target.system == cx.actor[0] { "" } else { &target.system }.into());
+        cx.record(Entry { value: Some(argument.clone()), system, ..pending.entry(Event::Sent) });
     }
     let outgoing = if pending.kind == Kind::Child {
         let parent = Waiter { actor: cx.address(), ticket: ticket.clone() };
