@@ -146,7 +146,9 @@ impl Replays<'_> {
     async fn start(&mut self, run: StoredRun) -> Result<(), Failure> {
         self.last_turn_id += 1;
         let turn_id = self.last_turn_id;
-        let (replay, turn) = ReplayCheck::start(run.state, run.journal, turn_id, Tick::now());
+        let system = run.actor.system.clone();
+        let (replay, turn) =
+            ReplayCheck::start(system, run.state, run.journal, turn_id, Tick::now());
         self.running.insert(turn_id, (name_of(&run.actor), replay));
         let Some(turn) = turn else { return Ok(()) };
         let turn = Turn {
