@@ -3,7 +3,7 @@ defmodule Callboard.Workflow.Execution do
   # The interface of the process that runs one call of a workflow function; see `Scheduler`.
 
   alias Callboard.{Error, Workflow}
-  alias Callboard.Workflow.{Attempt, Branch, Cause, Channel, Outcome, Scheduler}
+  alias Callboard.Workflow.{Attempt, Branch, Cause, Channel, Outcome, Processes, Scheduler}
 
   @doc "Calls `function`, and returns the turn's result, or `:suspended`."
   @spec run(Workflow.t(), (-> term())) :: map() | :suspended
@@ -80,7 +80,8 @@ defmodule Callboard.Workflow.Execution do
 
       # The function could catch an exit.
       {:DOWN, ^tag, :process, _pid, reason} ->
-        if reason == :noproc and wf.current_proxy?,
+        # A scheduled process can get here just before it is killed. It has not missed anything.
+        if reason == :noproc and wf.current_proxy? and not Processes.caller_scheduled?(),
           do: Channel.callback(wf.callback_url, "/missed", %{name: name(request)})
 
         Process.exit(self(), :kill)

@@ -13,6 +13,13 @@ defmodule Callboard.Workflow.Processes do
   @typedoc "`:active` has the time at which each process woke. `:waits` is set while all wait."
   @type t :: %__MODULE__{}
 
+  @doc "Marks the caller as a process that the end of its execution kills."
+  @spec enter_scheduled() :: nil
+  def enter_scheduled, do: Process.put({__MODULE__, :scheduled}, true)
+
+  @spec caller_scheduled?() :: boolean()
+  def caller_scheduled?, do: Process.get({__MODULE__, :scheduled}, false)
+
   @doc "Monitors a process, unless it is known."
   @spec add(t(), pid(), :scheduled | :native) :: t()
   def add(processes, pid, _kind) when is_map_key(processes.members, pid), do: processes

@@ -263,7 +263,13 @@ defmodule Callboard.Workflow.Scheduler do
   # The result of `fun` is a message for this process.
   defp start_linked(state, fun) do
     scheduler = self()
-    pid = spawn_link(fn -> send(scheduler, fun.()) end)
+
+    pid =
+      spawn_link(fn ->
+        Processes.enter_scheduled()
+        send(scheduler, fun.())
+      end)
+
     update_in(state.processes, &(&1 |> Processes.add(pid, :scheduled) |> Processes.wake(pid)))
   end
 
@@ -274,6 +280,7 @@ defmodule Callboard.Workflow.Scheduler do
     {pid, monitor} =
       Scope.spawn_owned(fn ->
         receive do: ({:start, nil} -> :ok)
+        Processes.enter_scheduled()
         ClientCalls.enter_branch(scheduler)
         send(scheduler, {:call, {self(), nil}, {:ended, Outcome.capture(fun)}})
         # Linked tasks live on, because a replay must still reach their operations.
