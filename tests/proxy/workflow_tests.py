@@ -287,7 +287,9 @@ def test_a_lost_attempt_is_reported_after_a_new_manifest(node, endpoint, executi
     second = turns.get(timeout=TIMEOUT)
     endpoint.manifest = {"version": "next"}
     results.put({"error": {"kind": "platform", "reason": "BUSY", "retry": True}})
-    eventually(lambda: ["next" in it for it in node.run("hosts", "list").splitlines()[1:]] == [True])
+    eventually(
+        lambda: ["next" in it for it in node.run("hosts", "list").splitlines()[1:]] == [True]
+    )
     assert callback(second, "heartbeat")[0] == 410
     assert callback(first, "attempt", name="s", number=1, report={"value": 7})[0] == 200
     while (response := ask(turns.get(timeout=TIMEOUT), 0, name="s", step=ONCE))["status"] == 410:
