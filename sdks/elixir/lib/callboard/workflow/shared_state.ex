@@ -10,6 +10,9 @@ defmodule Callboard.Workflow.SharedState do
   @terms_max 256
   @ancestors_max 16
 
+  # Only a call can tell whether a reference is a table or counters, whose types are opaque.
+  @dialyzer {:no_opaque, counters?: 1, owner: 1}
+
   @spec check(Workflow.t(), String.t(), function()) :: :ok
   def check(wf, step, body) do
     if shares?([body], wf.execution, @terms_max) do
