@@ -76,7 +76,7 @@ def check(program, state, events, acknowledged):
             assert "timeout_ms" in program.steps[name], warning
         elif warning["reason"] == "ATTEMPT_LOST":
             assert "undo" in program.steps[name] and state["status"] != "completed", warning
-        else:
+        elif warning["reason"] != "EVENTS_MISSED":
             assert warning["reason"] in ("STEP_NOT_AWAITED", "OVERLAPPING_WAITS"), warning
             assert name in program.native_rivals, warning
     effects = Effects(program, events)

@@ -7,6 +7,7 @@ import pytest
 from language_hosts import build
 from processes import eventually
 from programs import (
+    DAY,
     catch,
     first,
     limit,
@@ -44,6 +45,48 @@ def test_a_race_that_was_lost_during_an_outage_starts_no_step(app):
     send_without_host(run, ("go", None), ("no", None))
     app.deploy("v1")
     assert (run.result()[0]["winner"], run.names()) == ("reject", [])
+
+
+def listen(*reaction):
+    return repeat("item", 9, signal("item"), *reaction)
+
+
+DEBOUNCE = [signal("item"), signal("end", timeout_ms=300)]
+#: Programs that receive "item" and later "end", each with the text of its warning.
+DELAYED = {
+    "step": ([race("r", a=[listen(step("price"))], b=[signal("end")])], 'step "r/a/item-0/price"'),
+    "timeout": (DEBOUNCE, "would have missed its timeout"),
+    "sleep": ([signal("item"), race("r", a=[sleep("s", 300)], b=[signal("end")])], 'sleep "r/a/s"'),
+    "long timeout": ([signal("item"), signal("end", timeout_ms=DAY)], None),
+    "instant listener": ([race("r", a=[listen(op("now", "at"))], b=[signal("end")])], None),
+    "sequence": ([signal("item"), step("price"), signal("end")], None),
+}
+
+
+def test_a_run_warns_if_a_missed_event_overtakes_an_operation(app):
+    app.deploy()
+    runs = {name: app.start(*program) for name, (program, _) in DELAYED.items()}
+    for name, gap in (("item", 1), ("end", 2)):
+        for run in runs.values():
+            run.signal(name)
+        end = time.time() + gap
+        eventually(lambda end=end: time.time() > end)
+    app.deploy("v1")
+    for name, (_, text) in DELAYED.items():
+        warnings = runs[name].reaches("completed").get("warnings", [])
+        found = [(it["reason"], str(text) in it["message"]) for it in warnings]
+        assert found == [("EVENTS_MISSED", True)] * bool(text), (name, warnings)
+
+
+def test_signals_that_wait_for_a_slow_step_are_not_missed_events(app, key):
+    branches = parallel([signal("item"), step("price")], [signal("end")])
+    run = app.start(step("slow", until=key), branches).logs("slow")
+    for name, gap in (("item", 1), ("end", 2)):
+        run.signal(name)
+        end = time.time() + gap
+        eventually(lambda end=end: time.time() > end)
+    app.release(key)
+    assert "warnings" not in run.reaches("completed")
 
 
 def test_the_loser_of_a_race_does_not_see_a_timer_that_fired_after_the_decision(app):

@@ -27,6 +27,7 @@ mod host;
 mod idle;
 mod idle_point;
 mod known;
+mod lag;
 mod last_request;
 mod late_outcomes;
 mod lifecycle;

@@ -6,6 +6,7 @@ use super::{
     deferred::Deferred,
     history::History,
     host::HostLink,
+    lag::Lag,
     pacing::Pacing,
     request::has_capacity,
     tentative::Tentative,
@@ -46,6 +47,7 @@ pub(super) enum Progress {
 pub(super) struct Delivery {
     pub(super) pacing: Pacing,
     pub(super) catch_up: CatchUp,
+    pub(super) lag: Lag,
     /// True once the function has ended, so that it receives no more signals.
     pub(super) has_returned: bool,
 }
@@ -108,11 +110,12 @@ impl Delivery {
     pub(super) fn release(
         &mut self,
         cx: &mut Context<'_>,
-        history: &mut History,
-        host: &mut HostLink,
+        state: &mut RunState,
+        (history, host): (&mut History, &mut HostLink),
     ) -> bool {
         let Some((_, outcome)) = history.peek() else { return false };
         self.catch_up.on_woken(history, outcome);
+        self.lag.on_woken(cx, state, history, (outcome, self.catch_up.deadline()));
         self.pacing.release(cx, history, host)
     }
 
@@ -143,7 +146,9 @@ impl Delivery {
         match (receiver, skippable) {
             (_, Some(rank)) => history.pass(rank),
             (Some(receiver), _) => receiver.receive(cx, state, history),
-            (None, None) => return !next.awaits_decision && self.release(cx, history, host),
+            (None, None) => {
+                return !next.awaits_decision && self.release(cx, state, (history, host));
+            }
         }
         true
     }

@@ -207,6 +207,7 @@ impl Execution {
             _ => {
                 self.host.on_operation();
                 self.delivery.catch_up.on_request(cx, state, &self.history, &asked.request);
+                self.delivery.lag.on_request(cx, &self.history, &asked.request);
                 let follows =
                     self.request_order.on_request(cx, state, &self.history, &asked.request);
                 let origin = Origin::new(&self.history, follows);
@@ -423,7 +424,7 @@ impl Execution {
         if self.end.is_none() && self.tentative.has_releases() && self.host.await_reaction(cx) {
             self.tentative.confirm_releases(cx, state, &self.history);
         }
-        if !next.is_held && self.delivery.release(cx, &mut self.history, &mut self.host) {
+        if !next.is_held && self.delivery.release(cx, state, (&mut self.history, &mut self.host)) {
             return true;
         }
         if self.history.decisions.take_reached(&self.history.order) {

@@ -32,6 +32,8 @@ pub(super) struct History {
     pub(super) retried_children: BTreeMap<String, String>,
     /// The number of retries of the run.
     pub(super) retries: u32,
+    /// When the run was last started, retried or forked.
+    pub(super) resumed_at: i64,
     pub(super) checkpoints: Checkpoints,
     pub(super) order: Order,
     pub(super) undo: UndoStack,
@@ -93,6 +95,9 @@ impl History {
         let number = self.len;
         let rank = Rank::of(number, &entry);
         self.len += 1;
+        if matches!(entry.event, Event::Started | Event::Retried | Event::Forked) {
+            self.resumed_at = entry.at;
+        }
         match entry.event {
             Event::Started => {
                 self.input = entry.value.unwrap_or_default();
@@ -120,6 +125,9 @@ impl History {
     fn on_ended(&mut self, number: u64, entry: Entry) {
         let reserved = self.order.take_reserved(&entry.name);
         let rank = reserved.unwrap_or_else(|| Rank::of(number, &entry));
+        let arrived_at =
+            entry.has_received_signal().then(|| self.signals.arrived_at(&entry.target));
+        let occurred_at = arrived_at.flatten().unwrap_or(entry.at.saturating_sub(entry.late_ms));
         let arrival = self.signals.on_operation(&entry);
         let is_race = entry.kind == Some(Kind::Race);
         self.undo.on_ended(&entry);
@@ -138,6 +146,7 @@ impl History {
         let is_placed = arrival.is_none() && entry.before > 0;
         let takes_no_time = is_race || entry.abandoned || is_placed;
         known.occurred = if takes_no_time { 0 } else { arrival.unwrap_or(number) };
+        known.occurred_at = if takes_no_time { 0 } else { occurred_at };
         let is_grant = known.kind == Kind::Limit && entry.error.is_none();
         if arrival.is_some() || is_placed || !known.is_required && !is_grant {
             self.order.fix(rank);
@@ -163,6 +172,7 @@ impl History {
             outcome.before = stop.before;
             known.ended = Some(rank);
             known.occurred = 0;
+            known.occurred_at = 0;
             self.order.replace(&stop.name, ended, rank);
         }
     }
