@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import gc
 import importlib
 import os
@@ -112,6 +113,49 @@ async def a_result_whose_names_have_moved_is_reported(
         await run.result()
         warnings = await _warnings(run)
     assert warnings.startswith("VALUE_NOT_RESTORED") if warns else not warnings
+
+
+Tier: Any = None
+
+
+class UpgradeError(Exception):
+    pass
+
+
+def _raise_upgrade() -> None:
+    raise UpgradeError(Tier.PRO)
+
+
+@pytest.mark.parametrize(("deployed", "warns"), [("FREE PLUS PRO", True), ("FREE PRO MAX", False)])
+@pytest.mark.parametrize("place", ["key", "set", "undeclared", "error"])
+async def a_renumbered_enum_inside_an_outcome_is_reported(
+    place: str, deployed: str, warns: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def typed(names: str) -> Any:
+        monkeypatch.setitem(globals(), "Tier", Enum("Tier", names, module=__name__))
+        body, kind = {
+            "key": (lambda: {Tier.PRO: 5}, dict[Tier, int]),
+            "set": (lambda: {Tier.FREE, Tier.PRO}, set[Tier]),
+            "undeclared": (lambda: {Tier.PRO: 5}, None),
+            "error": (_raise_upgrade, None),
+        }[place]
+
+        async def flow(wf: Workflow, _: Any) -> None:
+            with contextlib.suppress(UpgradeError):
+                await wf.step("load", body, returns=kind, retry=RetryPolicy(1))
+            await wf.signal("go")
+
+        return workflow(flow)
+
+    async with TestNode(typed("FREE PRO")) as node:
+        run = WorkflowDef[Any, None]("flow").ref(node.client, "r")
+        await run.start(None)
+        await node.settle()
+        await node.deploy(typed(deployed))
+        await run.signal("go")
+        await run.result()
+        warnings = await _warnings(run)
+    assert "now has 'PLUS'" in warnings if warns else not warnings
 
 
 @pytest.mark.parametrize(("deployed", "warns"), [("FREE PLUS PRO", True), ("FREE PRO MAX", False)])

@@ -10,7 +10,15 @@ from collections.abc import Callable
 from types import FrameType, SimpleNamespace
 from typing import Any
 
-from . import errorchanges, errorfields, errorhandlers, jsontext, loadedclasses, typedvalues
+from . import (
+    errorchanges,
+    errorfields,
+    errorhandlers,
+    jsontext,
+    loadedclasses,
+    positionnames,
+    typedvalues,
+)
 from .errorfields import ERROR_CLASS_BYTES_MAX, GROUP, STANDARD_FIELDS, Stored
 from .errors import ActorError, CallError, Code
 from .protocol.callboard.type.v1 import type_pb2
@@ -93,7 +101,7 @@ def restore(
         stored: Any = jsontext.loads(description.encode())
         if is_foreign:
             errorchanges.forget_classes(stored)
-        elif change := errorchanges.find_change(stored):
+        elif change := errorchanges.find_change(stored) or _find_renumbered(plain, stored):
             warn("ERROR_NOT_RESTORED", change)
         error = _restore(plain, stored, is_own=False)
         if isinstance(error, _Combined):
@@ -152,15 +160,30 @@ def _restore_class(plain: CallError, stored: Stored) -> CallError:
             type_pb2.CallError.FromString(base64.b64decode(stored["wire"]))
         )
     kinds = (loadedclasses.find(name, Exception) for name in stored["python"])
-    values = {}
-    for name, field in stored["fields"].items():
-        with contextlib.suppress(ValueError):
-            values[name] = _restore_field(plain, field)
+    values = _restore_fields(plain, stored)
     for kind in kinds:
         if kind is not None and errorfields.is_own(kind):
             with contextlib.suppress(Exception):
                 return _create(kind, plain, values, stored)
     return _create(type(plain), plain, values, stored)
+
+
+def _find_renumbered(plain: CallError, stored: Stored) -> str | None:
+    names = stored.get("names")
+    if names and (name := positionnames.find_changed(names, _restore_fields(plain, stored))):
+        return (
+            f"a stored error now has {name!r} where it had another name; do not renumber an enum "
+            "or reorder a named tuple while runs are unfinished"
+        )
+    return None
+
+
+def _restore_fields(plain: CallError, stored: Stored) -> dict[str, Any]:
+    values = {}
+    for name, field in stored["fields"].items():
+        with contextlib.suppress(ValueError):
+            values[name] = _restore_field(plain, field)
+    return values
 
 
 def _restore_field(plain: CallError, field: Any) -> Any:

@@ -10,7 +10,7 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-from . import errorchanges, jsontext, loadedclasses, typedvalues
+from . import errorchanges, jsontext, loadedclasses, positionnames, typedvalues
 from .errors import ActorError, CallError, Code
 
 ERROR_CLASS_BYTES_MAX = 16 * 1024
@@ -31,7 +31,8 @@ _CREDENTIAL = re.compile(
 _REQUEST_FIELDS = ("config", "options", "request", "request_info")
 
 #: Has the classes in `python`, the `fields`, and the names of the `missing` fields. A nested
-#: `CallError` also has its protobuf form in `wire`. `declared` belongs to `errorchanges`.
+#: `CallError` also has its protobuf form in `wire`. `declared` belongs to `errorchanges`, and
+#: `names` to `positionnames`.
 Stored = dict[str, Any]
 
 
@@ -61,6 +62,8 @@ def store(error: BaseException, *, depth: int = 0) -> Stored:
     stored: Stored = {"python": [loadedclasses.name_of(kind) for kind in kinds], "fields": fields}
     if declared := errorchanges.describe_classes(kinds):
         stored["declared"] = declared
+    if names := positionnames.describe({name: values[name] for name in fields}):
+        stored["names"] = names
     while True:
         stored["missing"] = sorted(values.keys() - fields)
         if not fields or len(jsontext.text(stored)) <= ERROR_CLASS_BYTES_MAX:
@@ -76,6 +79,8 @@ def _values(error: Any) -> dict[str, Any]:
         if not name.startswith("__") and not (is_standard and name in STANDARD_FIELDS):
             with contextlib.suppress(Exception):
                 values[name] = getattr(error, name)
+    if "__notes__" in vars(error):
+        values["__notes__"] = error.__notes__
     with contextlib.suppress(Exception):
         if not is_standard:
             values["__text__"] = str(error)

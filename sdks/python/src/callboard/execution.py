@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
+import copy
 import functools
 import secrets
-from collections.abc import Callable, Coroutine
+from collections.abc import Coroutine
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
@@ -14,6 +15,7 @@ from . import cleanups, foreignwaits, positionnames, turnresults
 from .attempts import Attempts, HostedAttempt
 from .branches import OWNER, RACED, Branches, outside
 from .codec import Codec, fill_payload
+from .compensations import Compensations
 from .errors import PayloadError
 from .features import ATTEMPTS_MINOR
 from .losers import SignalWaits
@@ -32,8 +34,6 @@ from .workflowfailure import describe_failure
 from .workflowstep import ATTEMPT, StepBody, derive_key, describe_exception
 
 T = TypeVar("T")
-#: Returns the request of a compensation, and its body if it is a step.
-_Compensate = Callable[[pb.UndoOperation], tuple[pb.WorkflowRequest, StepBody | None]]
 
 WATCH_AFTER_SECONDS = 0.1
 IDLE_SECONDS = 0.002
@@ -71,7 +71,7 @@ class Execution:
     ) -> None:
         self.definition = definition
         self.actor = actor
-        self.compensations: dict[str, _Compensate] = {}
+        self.compensations = Compensations(self.warn)
         self.stream_calls = StreamCalls(link, turn.turn_id, asyncio.get_running_loop())
         self._turn = turn
         self._link = link
@@ -322,7 +322,9 @@ class Execution:
         try:
             argument = self.receive(definition.input, self._turn.payload, "the input")
         except PayloadError as error:
-            return TurnResult(error=turnresults.bad_argument(definition.name, error).to_proto())
+            argument = copy.deepcopy(definition.default_input)
+            if argument is None or self._turn.payload.data not in (b"", b"null"):
+                return TurnResult(error=turnresults.bad_argument(definition.name, error).to_proto())
         finish = pb.WorkflowFinish()
         try:
             value = await definition.function(handle, argument)
@@ -378,7 +380,7 @@ class Execution:
         if not self._number and not undo.idempotency_key:
             undo.idempotency_key = derive_key(self._turn.execution.token, undo.of)
         try:
-            await self._start(_Operation(*self.compensations[undo.of](undo)))
+            await self._start(_Operation(*self.compensations.prepare(undo)))
         except Exception as error:
             self._crash(error)
         self._send(operation.request, operation)

@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import enum
 import itertools
+import operator
 import zlib
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 from .captured import field_names
@@ -62,8 +63,15 @@ def _parts(value: Any) -> Iterable[tuple[object, object]]:
     if isinstance(value, (list, tuple)):
         return enumerate(value)
     if isinstance(value, dict):
-        return value.items()
+        return itertools.chain(value.items(), _members(value))
+    if isinstance(value, (set, frozenset)):
+        return sorted(_members(value), key=operator.itemgetter(0))
     return ((field, getattr(value, field, None)) for field in field_names(value))
+
+
+def _members(keys: Iterable[object]) -> Iterator[tuple[str, object]]:
+    """A key or an item of a set has no place other than its value."""
+    return ((f"={key.value!r}", key) for key in keys if isinstance(key, enum.Enum))
 
 
 def _hash(text: str) -> str:

@@ -54,7 +54,7 @@ class StepResult:
                 f"the result of step {self._name!r} has lost the value of {path}, which is "
                 "excluded, private or changed by a serializer; return it in an ordinary field",
             )
-        if payload.content_type not in ("", JSON) and self._kind is not None:
+        if payload.content_type not in ("", JSON):
             payload.content_type += positionnames.describe(value)
         self._is_new = True
         return payload

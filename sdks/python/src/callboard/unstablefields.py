@@ -40,11 +40,11 @@ def find_generated(value: object, decode: Callable[[], object]) -> str | None:
             is_unset = is_model(record) and name not in record.model_fields_set
             # Today's date changes only in a later replay.
             is_today = is_unset and isinstance(getattr(record, name, None), date)
-            if is_today or _differs(record, _at(decode(), path), name):
+            if is_today or differs(record, _at(decode(), path), name):
                 return f"{type(record).__name__}.{name}"
         for name in (*parts_of(record), *fields.hidden) if fields.has_hooks else ():
             is_scalar = isinstance(getattr(record, name, None), (*COMPARED_TYPES, UUID))
-            if is_scalar and _differs(record, _at(decode(), path), name):
+            if is_scalar and differs(record, _at(decode(), path), name):
                 return f"{type(record).__name__}.{name}"
     return None
 
@@ -65,7 +65,7 @@ def find_changed(
             parts = parts_of(record)
             names = [name for name, part in parts.items() if isinstance(part, COMPARED_TYPES)]
             for name in (*names, *(_fields_of(kind).hidden if hidden else ())):
-                if _differs(record, other, name):
+                if differs(record, other, name):
                     return f"{kind.__name__}.{name}"
     except Exception:  # The reader of the value gets this error.
         pass
@@ -136,7 +136,8 @@ def _at(value: Any, path: _Path) -> object:
     return value
 
 
-def _differs(record: object, other: object, name: str) -> bool:
+def differs(record: object, other: object, name: str) -> bool:
+    """Returns whether two records have other data in a field."""
     value: Any = getattr(record, name, None)
     # An object without its own equality, such as a lock or a client, is not data.
     if value is not None and value.__class__.__eq__ is object.__eq__:

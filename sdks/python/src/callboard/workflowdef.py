@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import inspect
 import math
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 from contextlib import aclosing
@@ -72,6 +73,13 @@ class WorkflowDef(Generic[Req, Rep]):
         """Returns the workflow with this function of a `Workflow`. Use it as a decorator."""
         return replace(self, function=function)
 
+    @property
+    def default_input(self) -> Any:
+        """The default of the function's second parameter, or None."""
+        parameters = inspect.signature(self.function).parameters if self.function else {}
+        defaults = [one.default for one in list(parameters.values())[1:2]]
+        return next((one for one in defaults if one is not inspect.Parameter.empty), None)
+
     def ref(self, caller: Caller, run_id: str) -> RunRef[Req, Rep]:
         """Returns a reference to a run. `caller` is a client, a turn's context or a `Workflow`."""
         return RunRef(caller, self, run_id)
@@ -85,10 +93,11 @@ class WorkflowDef(Generic[Req, Rep]):
     def to_proto(self) -> ActorTypeDefinition:
         """Converts the definition to protobuf."""
         schemas = JsonSchemas()
+        has_default = self.default_input is not None
         workflow = WorkflowDefinition(
             input_type=self.input.type_url,
             output_type=self.result.type_url,
-            input_json_schema=schemas.of(self.input, "argument"),
+            input_json_schema=schemas.of(self.input, "argument", is_optional=has_default),
             output_json_schema=schemas.of(self.result, "reply"),
             retention_ms=millis(self.retention or 0),
             tool=self.tool.described_by(self.function).to_proto() if self.tool else None,

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta, timezone
 from typing import TYPE_CHECKING, Any, NoReturn, TypeVar, overload
 
-from . import captured, errorclasses, receivers
+from . import captured, errorclasses, inputlosses, receivers
 from .actor import default_codec
 from .codec import Codec, JsonCodec, ReplyCodec, any_payload
 from .declarations import CallHistory, Tool
@@ -144,7 +144,7 @@ class Workflow:
             )
 
         if undo is not None:
-            execution.compensations[self._prefix + name] = compensate
+            execution.compensations.add(self._prefix + name, undo, compensate)
         code = StepBody(
             body,
             result.encode,
@@ -223,6 +223,7 @@ class Workflow:
         undo: UndoCall[T] | None = None,
     ) -> T:
         """Starts another run and returns its result. By default, the node chooses its id."""
+        inputlosses.check(workflow, value, self._execution.warn)
         action = ActionDef("", "", workflow.input, workflow.result)
         start: Call[T] = Call(self, self.actor_id(workflow.name, id), action, value, {})
         return await self._call(name, "child", start, undo, is_foreign=workflow.function is None)
@@ -286,10 +287,10 @@ class Workflow:
 
     async def restart(self, value: object = None) -> NoReturn:
         """Starts the function again with a new input and an empty journal."""
-        payload = self._execution.encode(self._execution.definition.input, value)
-        _checked(
-            self._execution, await self._execution.request(pb.WorkflowRequest(restart=payload))
-        )
+        execution = self._execution
+        payload = execution.encode(execution.definition.input, value)
+        inputlosses.check(execution.definition, value, execution.warn)
+        _checked(execution, await execution.request(pb.WorkflowRequest(restart=payload)))
         raise AssertionError("the node ends the execution instead of accepting a restart")
 
     async def _call(
@@ -304,7 +305,7 @@ class Workflow:
 
         codec: Codec[T] = call.action.reply
         if undo is not None:
-            self._execution.compensations[self._prefix + name] = compensate
+            self._execution.compensations.add(self._prefix + name, undo, compensate)
         fields = {kind: self._encode_call(call), "has_undo": undo is not None}
         response = await self._request(name, None, is_foreign, **fields)
         decode = functools.partial(self._execution.decode, codec, subject=f"the result of {name!r}")

@@ -1,0 +1,156 @@
+"""The inputs of children and restarts, and the variables that an undo reads."""
+
+from __future__ import annotations
+
+import functools
+from dataclasses import dataclass
+from datetime import datetime, timezone
+from typing import Any
+from zoneinfo import ZoneInfo
+
+import pytest
+from pydantic import BaseModel, PrivateAttr
+
+from callboard import ActorError, CallError, Code, RetryPolicy, Workflow, workflow
+from callboard.testing import TestNode
+from real_node import binary
+
+
+@pytest.fixture(autouse=True)
+def node_binary(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("CALLBOARD", str(binary()))
+
+
+async def _warnings(run: Any) -> str:
+    warnings = (await run.status()).get("warnings", [])
+    return "\n".join(f"{one['reason']}: {one['message']}" for one in warnings)
+
+
+@dataclass
+class Plan:
+    due: datetime
+
+
+class Payment(BaseModel):
+    cents: int
+
+
+class CardPayment(Payment):
+    pass
+
+
+class Patch(BaseModel):
+    name: str | None = None
+    email: str | None = None
+
+    def changes(self) -> dict[str, Any]:
+        return self.model_dump(exclude_unset=True)
+
+
+class Basket(BaseModel):
+    _seen: list[int] = PrivateAttr(default_factory=list)
+
+    def add(self, item: int) -> Basket:
+        self._seen.append(item)
+        return self
+
+
+@pytest.mark.parametrize(
+    ("kind", "value", "loss"),
+    [
+        (Plan, Plan(datetime(2027, 3, 1, 9, tzinfo=ZoneInfo("Europe/Rome"))), "Europe/Rome"),
+        (Plan, Plan(datetime(2027, 3, 1, 9, tzinfo=timezone.utc)), ""),
+        (list[Payment], [CardPayment(cents=1)], "the subclass CardPayment"),
+        (list[Payment], [Payment(cents=1)], ""),
+        (Patch, Patch(name="Ada"), "which fields of Patch are unset"),
+        (Patch, Patch(name="Ada", email=None), ""),
+        (Basket, Basket().add(1), "the private attributes of Basket"),
+        (Basket, Basket(), ""),
+    ],
+)
+@pytest.mark.parametrize("restarts", [False, True])
+async def an_input_that_loses_a_detail_is_reported(
+    kind: Any, value: Any, loss: str, restarts: bool
+) -> None:
+    async def flow(wf: Workflow, given: Any) -> None:
+        if given is None:
+            await (wf.restart(value) if restarts else wf.child("child", typed, value))
+
+    flow.__annotations__["given"] = kind | None
+    typed = workflow(flow)
+    async with TestNode(typed) as node:
+        run = typed.ref(node.client, "r")
+        await run.run()
+        warnings = await _warnings(run)
+    assert warnings.startswith("FIELD_NOT_STORED") and loss in warnings if loss else not warnings
+
+
+async def a_run_without_an_input_gets_the_default_of_its_function() -> None:
+    @workflow
+    async def count(wf: Workflow, limit: int = 5) -> int:
+        return limit
+
+    async with TestNode(count) as node:
+        assert await count.ref(node.client, "default").run() == 5
+        assert await count.ref(node.client, "given").run(7) == 7
+        with pytest.raises(CallError, match="expected a whole number"):
+            await node.client.call("count", "invalid", "run", "seven")
+
+
+async def the_error_of_a_step_keeps_its_notes() -> None:
+    def fail() -> None:
+        error = KeyError("row")
+        vars(error)["__notes__"] = ["in line 3"]  # Python 3.10 lacks `add_note`.
+        raise error
+
+    @workflow
+    async def load(wf: Workflow, _: None) -> Any:
+        try:
+            await wf.step("read", fail, retry=RetryPolicy(1))
+        except KeyError as error:
+            return vars(error)["__notes__"]
+
+    async with TestNode(load, always_replay=True) as node:
+        assert await load.ref(node.client, "r").run() == ["in line 3"]
+
+
+def _release(seat: str, _: object) -> None:
+    pass
+
+
+async def undo_in_a_loop(wf: Workflow) -> None:
+    for seat in "ab":
+        await wf.step(seat, str, undo=lambda it: _release(seat, it))  # noqa: B023
+
+
+async def variable_that_changes_after_the_step(wf: Workflow) -> None:
+    seat = "a"
+    await wf.step(seat, str, undo=lambda it: _release(seat, it))
+    seat = "b"
+    raise ActorError(Code.ABORTED, "SOLD_OUT")
+
+
+async def bound_and_late_variables(wf: Workflow) -> None:
+    for seat in "ab":
+        await wf.step(seat, str, undo=functools.partial(_release, seat))
+    booked = None
+    booked = await wf.step("c", str, "c", undo=lambda it: _release(str(booked), it))
+    raise ActorError(Code.ABORTED, "SOLD_OUT")
+
+
+@pytest.mark.parametrize(
+    "body", [undo_in_a_loop, variable_that_changes_after_the_step, bound_and_late_variables]
+)
+async def an_undo_that_reads_a_reassigned_variable_is_reported(body: Any) -> None:
+    @workflow
+    async def book(wf: Workflow, _: None) -> None:
+        await body(wf)
+
+    async with TestNode(book, always_replay=True) as node:
+        run = book.ref(node.client, "r")
+        await run.start()
+        await node.settle()
+        assert (await run.status())["status"] in ("completed", "failed")
+        warnings = await _warnings(run)
+    expected = "ARGUMENTS_CHANGED: the undo of 'a' reads the variable 'seat'"
+    assert not warnings if body is bound_and_late_variables else warnings.startswith(expected)
