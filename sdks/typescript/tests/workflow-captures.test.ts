@@ -4,7 +4,7 @@ import { randomBytes, randomUUID } from "node:crypto";
 import { after, test } from "node:test";
 
 import type { Workflow } from "@callboard/sdk";
-import { defineWorkflow, silentLogger } from "@callboard/sdk";
+import { ActorError, Code, defineWorkflow, silentLogger } from "@callboard/sdk";
 import { TestNode } from "@callboard/sdk/testing";
 import { z } from "zod";
 
@@ -176,6 +176,42 @@ test("a step that assigns a variable gets its warning without a replay", async (
   assert.equal(await handle.run(), "a1");
   assert.match(await warningsOf(handle), warning);
 });
+
+for (const isShared of [true, false]) {
+  test(`an undo that reads ${isShared ? "a reassigned variable gets a" : "a constant gets no"} warning`, async () => {
+    const flow = defineWorkflow({
+      name: "Flow",
+      async run(wf) {
+        let current: string;
+        for (const seat of ["a", "b"]) {
+          current = seat;
+          await wf.step(seat, () => 1, { undo: isShared ? () => current : () => seat });
+        }
+        throw new ActorError(Code.ABORTED, "SOLD_OUT", "No seat is left.");
+      },
+    });
+    await node.deploy([], [flow]);
+    const handle = node.client.workflow(flow, randomUUID());
+    await assert.rejects(handle.run(), { reason: "SOLD_OUT" });
+    assert.match(await warningsOf(handle), isShared ? /^ARGUMENTS_CHANGED: The undo of "a" reads the variable "current"/ : /^$/);
+  });
+}
+
+const PRICES = [
+  ["converts it", z.number().transform((dollars) => dollars * 100), /^FIELD_NOT_STORED: the schema transforms input.price again/],
+  ["rounds it", z.number().transform(Math.round), /^$/],
+  ["converts it both ways", z.codec(z.number(), z.number(), { decode: (dollars) => dollars * 100, encode: (cents) => cents / 100 }), /^$/],
+] as const;
+for (const [name, price, warning] of PRICES) {
+  test(`a restart with a price whose schema ${name} warns with ${warning}`, async () => {
+    const input = z.object({ price: price as z.ZodType<number, number>, round: z.number().default(0) });
+    const flow = defineWorkflow({ name: "Billing", input, run: async (wf, { price, round }) => (round === 0 ? wf.restart({ price, round: 1 }) : price) });
+    await node.deploy([], [flow]);
+    const handle = node.client.workflow(flow, randomUUID());
+    await handle.run({ price: 500 });
+    assert.match(await warningsOf(handle), warning);
+  });
+}
 
 const OLD = z.object({ coupon: z.string().optional() });
 const NEW = z.object({ voucher: z.string().optional() });

@@ -88,6 +88,25 @@ export function watchCaptured({ def, branches, alwaysReplays }: WorkflowExecutio
   return { ...step, settings: { ...step.settings, captured: captured.describe() }, body };
 }
 
+/** Returns an `undo` that warns if the function has reassigned one of its variables since it requested the operation. */
+export function watchUndo<Undo extends Code>({ def, branches, alwaysReplays }: WorkflowExecution, name: string, undo: Undo | undefined): Undo | undefined {
+  if (undo === undefined || (!alwaysReplays && !budget.allows(String(undo)))) {
+    return undo;
+  }
+  const requested = budget.spend(() => ownVariables(undo, String(undo), def.run));
+  const watched = (...args: unknown[]): unknown => {
+    // The function may assign a variable later, or replace a placeholder.
+    const current = budget.spend(() => readClosure(undo, (variable) => requested.get(variable) != null));
+    const [stale] = [...current].find(([variable, value]) => !Object.is(value, requested.get(variable))) ?? [];
+    if (stale !== undefined) {
+      const advice = "copy the value into a constant, or return it from the operation";
+      branches.warn("ARGUMENTS_CHANGED", `The undo of "${name}" reads the variable "${stale}", which has changed since the function requested that operation; ${advice}.`);
+    }
+    return undo(...args);
+  };
+  return requested.size === 0 ? undo : (watched as Undo);
+}
+
 /** The variables that one step has captured when the function requested it. */
 class Captured {
   readonly #body: Code;

@@ -23,7 +23,7 @@ import { Branches } from "./branches.js";
 import type { HostedWorkflow, ValueType } from "./definition.js";
 import { ErrorChanges } from "./error-changes.js";
 import { describeError, restoreError, wireErrorOf } from "./error-classes.js";
-import { findDropped, findGenerated } from "./generated-defaults.js";
+import { findDropped, findGenerated, findTransformed } from "./generated-defaults.js";
 import { Workflow } from "./handle.js";
 import { mainCause } from "./unread-exceptions.js";
 import { asJson } from "./values.js";
@@ -337,6 +337,15 @@ export class WorkflowExecution implements BranchObserver {
     if (path !== undefined) {
       const field = path === "" ? subject : `the field ${path.replace(/^\./, "")} of ${subject}`;
       this.notice("UNSTABLE_DEFAULT", `${field} gets a new default in every replay; let the sender set it, or generate it in a step`, false);
+    }
+  }
+
+  /** A function usually builds its next input from the one that it has received, which the schema has already transformed. */
+  checkRestart(payload: Payload | undefined): void {
+    const { spec, actions } = this.def;
+    const path = spec.input !== undefined && "~standard" in spec.input ? findTransformed(actions.run.input, payload) : undefined;
+    if (path !== undefined) {
+      this.notice("FIELD_NOT_STORED", `the schema transforms input${path} again at each restart; transform it in the function, or use a two-way codec such as z.codec`, false);
     }
   }
 

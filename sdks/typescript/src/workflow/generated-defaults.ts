@@ -1,4 +1,4 @@
-/** Finds the defaults of a schema that a replay would generate again, such as a random id, and the fields that it drops. */
+/** Finds the defaults of a schema that a replay would generate again, such as a random id, and the fields that it drops or changes. */
 import type { Codec } from "../codec.js";
 import { decodeLoosely } from "../codec.js";
 import type { Payload } from "../gen/callboard/type/v1/type_pb.js";
@@ -19,6 +19,17 @@ export function findGenerated(codec: Codec<unknown, any>, payload: Payload | und
   }
   // Two readings of a clock can be equal.
   return defaults.find(([, given]) => isNow(given))?.[0] ?? firstChange(value, codec.decode(payload));
+}
+
+/** Returns the path of a field that changes each time that the value is sent and received. */
+export function findTransformed(codec: Codec<unknown, any>, payload: Payload | undefined): string | undefined {
+  try {
+    const value = codec.decode(payload);
+    return firstChange(value, codec.decode(codec.encode(value)));
+  } catch {
+    // The schema rejects its own output, so the function cannot have passed that on.
+    return undefined;
+  }
 }
 
 /** Returns the names of the payload's fields whose values `value` lacks. */

@@ -28,7 +28,7 @@ import type { Executor } from "./operation-promise.js";
 import { OperationPromise } from "./operation-promise.js";
 import { RaceBranch } from "./race-branch.js";
 import { SignalPromise, SignalWait } from "./signal-wait.js";
-import { watchCaptured } from "./captured.js";
+import { watchCaptured, watchUndo } from "./captured.js";
 import type { Step, StepContext } from "./step.js";
 import { runStep } from "./step.js";
 import { ANY_VALUE, declaredResult, fingerprint, TAGGED_VALUE } from "./values.js";
@@ -117,7 +117,8 @@ export class Workflow<Signals = AnySignals, Input = unknown, Status = unknown> {
   step<V extends ValueType>(name: string, body: (step: StepContext) => Awaitable<NoInfer<Encodable<V>>>, options: StepOptions<NoInfer<Decoded<V>>> & { readonly result: V }): Promise<Decoded<V>>;
   step<T>(name: string, body: (step: StepContext) => T, options?: StepOptions<NoInfer<Awaited<T>>>): Promise<Awaited<T>>;
   step(name: string, run: (step: StepContext, ...args: any[]) => unknown, options: StepOptions<any> & { result?: ValueType; args?: readonly unknown[] } = {}): Promise<unknown> {
-    const { undo, args, retry } = options;
+    const { args, retry } = options;
+    const undo = watchUndo(this.#execution, this.#prefix + name, options.undo);
     if (retry) {
       logUnknownKeys(this.#execution.logger, name, retry);
     }
@@ -247,6 +248,7 @@ export class Workflow<Signals = AnySignals, Input = unknown, Status = unknown> {
   restart(input: Input): Promise<never> {
     const value = this.#execution.encode(this.#execution.def.actions.run.input, input);
     const operation = { ...this.#operation("restart"), name: "" };
+    this.#execution.checkRestart(value);
     return this.#start<never>(operation, (_, reject) =>
       this.#execution.checkEnd("restart", () => this.#execution.request(operation, { case: "restart", value }, ignore, reject)),
     );
@@ -334,8 +336,9 @@ export class Workflow<Signals = AnySignals, Input = unknown, Status = unknown> {
     return this.#start(operation, (resolve, reject) => this.#execution.request(operation, request, (frame) => resolve(read(frame)), reject));
   }
 
-  #call<T>(kind: "call" | "child", operation: Operation, call: Call, { undo, metadata }: WorkflowCallOptions<T>): Promise<T> {
+  #call<T>(kind: "call" | "child", operation: Operation, call: Call, { undo: given, metadata }: WorkflowCallOptions<T>): Promise<T> {
     const { output } = call.action;
+    const undo = watchUndo(this.#execution, operation.name, given);
     const compensation = undo && this.#compensation(output, (order, result) => {
       const inverse = undo(result);
       return inverse ? this.#request({ name: order.name }, this.#callRequest("call", inverse, metadata), ignore) : this.#undoStep(order, ignore);
