@@ -26,6 +26,25 @@ internal static class WorkflowStepTests
         Contains("ARGUMENTS_CHANGED", await WarningsAsync(node));
     }
 
+    public static async Task AnUndoThatReadsTheVariableOfAForLoopWarns()
+    {
+        foreach (var copies in new[] { false, true })
+        {
+            await using var node = await StartAsync(async (wf, _) =>
+            {
+                for (var seat = 0; seat < 2; seat++)
+                {
+                    var copy = seat;
+                    Func<StepAttempt, Task> undo = copies ? _ => Task.FromResult(copy) : _ => Task.FromResult(seat);
+                    await wf.StepAsync($"book-{seat}", _ => Task.CompletedTask, undo);
+                }
+                throw new ActorException("SOLD_OUT", "No seat is left.");
+            });
+            await Throws<CallboardException>("", () => Run(node).ResultAsync());
+            Equal(!copies, (await WarningsAsync(node)).Contains("The undo of book-1 reads the variable seat"));
+        }
+    }
+
     public static async Task EachAttemptSeesTheAsyncLocalsOfTheFunction()
     {
         AsyncLocal<string> tenant = new();

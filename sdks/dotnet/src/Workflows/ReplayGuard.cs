@@ -88,6 +88,9 @@ internal sealed class ReplayGuard(RequestChannel requests, Action<string, Except
     public void OnStaleVariable(string step, string variable) => Warn(ArgumentsChanged, () =>
         $"The step {step} reads the variable {variable}, which has changed since the function requested the step. Pass the value with StepWithAsync.");
 
+    public void OnStaleUndoVariable(string operation, string variable) => Warn(ArgumentsChanged, () =>
+        $"The undo of {operation} reads the variable {variable}, which has changed since the function requested that operation. Copy it into a new local.");
+
     public void OnLostFields(string operation, string fields) => Warn(ErrorNotRestored, () =>
         $"The error of the operation {operation} has lost data in {fields}. The journal omits credentials, large values, and values that JSON "
         + "cannot restore exactly. Inspect the exception inside the step, or give such fields plain data types.");

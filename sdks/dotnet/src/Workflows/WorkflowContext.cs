@@ -63,11 +63,11 @@ public sealed class WorkflowContext
     /// <summary>Runs a step that has an argument, but no result.</summary>
     public Task StepWithAsync<TArgument>(
         string name, TArgument argument, Func<TArgument, StepAttempt, Task> body, Func<StepAttempt, Task>? undo = null, StepOptions? options = null) =>
-        StepWithAsync<TArgument, object?>(name, argument, (it, attempt) => NoResult(body(it, attempt)), undo is null ? null : (_, attempt) => undo(attempt), options);
+        StepWithAsync<TArgument, object?>(name, argument, (it, attempt) => NoResult(body(it, attempt)), IgnoringResult(name, undo), options);
 
     /// <summary>Runs a step that has no result.</summary>
     public Task StepAsync(string name, Func<StepAttempt, Task> body, Func<StepAttempt, Task>? undo = null, StepOptions? options = null) =>
-        RunStepAsync<object?>(name, default, body, attempt => NoResult(body(attempt)), undo is null ? null : (_, attempt) => undo(attempt), options);
+        RunStepAsync<object?>(name, default, body, attempt => NoResult(body(attempt)), IgnoringResult(name, undo), options);
 
     /// <summary>Waits for a duration.</summary>
     public Task SleepAsync(string name, TimeSpan duration) => RequestAsync(name, "sleep", new { DurationMs = Times.DelayMs(duration) });
@@ -213,12 +213,40 @@ public sealed class WorkflowContext
     private async Task<T> RunStepAsync<T>(
         string name, JsonElement arguments, Delegate lambda, Func<StepAttempt, Task<T>> body, Func<Maybe<T>, StepAttempt, Task>? undo, StepOptions? options)
     {
-        Task Compensate(UndoOrder order) => Root.StepAsync(order.Name, attempt => undo(order.Result<T>(), attempt with { StepKey = order.StepKey }));
+        var checkUndo = WatchUndo(name, undo);
+        Task Compensate(UndoOrder order)
+        {
+            checkUndo?.Invoke();
+            return Root.StepAsync(order.Name, attempt => undo(order.Result<T>(), attempt with { StepKey = order.StepKey }));
+        }
         var variables = new CapturedValues(lambda, _execution.Ownership);
         Task<object> Attempt(AttemptOrder order) => _execution.NewAttempt(Prefix + name, order).RunAsync(body, variables);
         var captured = _execution.Requests.IsExtended ? variables.Describe() : null;
         var step = NewOperation(name, "step", (options ?? new()).Describe(arguments, captured)) with { Attempt = Attempt };
         return Restore<T>("step", step.Name, (await _execution.RequestAsync(step, undo is null ? null : Compensate)).Value);
+    }
+
+    private Func<Maybe<object?>, StepAttempt, Task>? IgnoringResult(string name, Func<StepAttempt, Task>? undo)
+    {
+        var checkUndo = WatchUndo(name, undo);
+        return undo is null ? null : (_, attempt) =>
+        {
+            checkUndo?.Invoke();
+            return undo(attempt);
+        };
+    }
+
+    /// <summary>Returns a check for variables that change after the undo has captured them, such as that of a for loop.</summary>
+    private Action? WatchUndo(string name, Delegate? undo)
+    {
+        var requested = undo is null ? null : new CapturedValues(undo, _execution.Ownership);
+        return requested is null ? null : () =>
+        {
+            if (requested.FindReplaced(requested.ReadAgain()) is { } stale)
+            {
+                _execution.Requests.Guard.OnStaleUndoVariable(Prefix + name, stale);
+            }
+        };
     }
 
     private Task<T> WaitAsync<T>(string name, TimeSpan? timeout, Func<WorkflowResponse, T> convert)
@@ -244,9 +272,14 @@ public sealed class WorkflowContext
 
     private async Task<T> InvokeAsync<T>(string name, string kind, ActorCall<T> call, Func<Maybe<T>, ActorCall?>? undo)
     {
-        Task Compensate(UndoOrder order) => undo(order.Result<T>()) is { } compensation
-            ? Root.RequestAsync(order.Name, "call", Describe(compensation))
-            : Root.StepAsync(order.Name, _ => Task.CompletedTask);
+        var checkUndo = WatchUndo(name, undo);
+        Task Compensate(UndoOrder order)
+        {
+            checkUndo?.Invoke();
+            return undo(order.Result<T>()) is { } compensation
+                ? Root.RequestAsync(order.Name, "call", Describe(compensation))
+                : Root.StepAsync(order.Name, _ => Task.CompletedTask);
+        }
         return Restore<T>(kind, Prefix + name, (await RequestAsync(name, kind, Describe(call), undo is null ? null : Compensate)).Value);
     }
 
