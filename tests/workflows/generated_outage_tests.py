@@ -89,7 +89,9 @@ def observed(run):
     notes = run.events("note")
     last = [it for it in notes if it["execution"] == notes[-1]["execution"]]
     lines = [f"{it['name']}: {json.dumps(it['value'])}" for it in last]
-    return [f"warnings: {state.get('warnings')}", *(re.sub(r"\d{13}", "TIME", it) for it in lines)]
+    # The times that a function reads do differ.
+    warnings = [it for it in state.get("warnings", []) if "has read a time" not in it["message"]]
+    return [f"warnings: {warnings}", *(re.sub(r"\d{13}", "TIME", it) for it in lines)]
 
 
 def test_random_programs_do_the_same_through_an_outage(app):

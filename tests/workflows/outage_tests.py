@@ -47,6 +47,12 @@ def test_a_race_that_was_lost_during_an_outage_starts_no_step(app):
     assert (run.result()[0]["winner"], run.names()) == ("reject", [])
 
 
+def wait_seconds(seconds):
+    """The time between two events is the input of these tests."""
+    end = time.time() + seconds
+    eventually(lambda: time.time() > end)
+
+
 def listen(*reaction):
     return repeat("item", 9, signal("item"), *reaction)
 
@@ -57,8 +63,12 @@ DELAYED = {
     "step": ([race("r", a=[listen(step("price"))], b=[signal("end")])], 'step "r/a/item-0/price"'),
     "timeout": (DEBOUNCE, "would have missed its timeout"),
     "sleep": ([signal("item"), race("r", a=[sleep("s", 300)], b=[signal("end")])], 'sleep "r/a/s"'),
+    "limit": ([race("r", a=[listen(limit("l", "free", concurrency=99))], b=[signal("end")])], "/l"),
+    "timeout after a step": ([DEBOUNCE[0], step("offer"), DEBOUNCE[1]], "missed its timeout"),
+    "timeout after a restart": ([DEBOUNCE[0], restart(DEBOUNCE[1])], "missed its timeout"),
+    "time": ([signal("item"), op("now", "at"), signal("end")], "has read a time"),
     "long timeout": ([signal("item"), signal("end", timeout_ms=DAY)], None),
-    "instant listener": ([race("r", a=[listen(op("now", "at"))], b=[signal("end")])], None),
+    "listener without a step": ([race("r", a=[listen()], b=[signal("end")])], None),
     "sequence": ([signal("item"), step("price"), signal("end")], None),
 }
 
@@ -69,8 +79,7 @@ def test_a_run_warns_if_a_missed_event_overtakes_an_operation(app):
     for name, gap in (("item", 1), ("end", 2)):
         for run in runs.values():
             run.signal(name)
-        end = time.time() + gap
-        eventually(lambda end=end: time.time() > end)
+        wait_seconds(gap)
     app.deploy("v1")
     for name, (_, text) in DELAYED.items():
         warnings = runs[name].reaches("completed").get("warnings", [])
@@ -78,13 +87,23 @@ def test_a_run_warns_if_a_missed_event_overtakes_an_operation(app):
         assert found == [("EVENTS_MISSED", True)] * bool(text), (name, warnings)
 
 
+def test_a_run_warns_if_a_missed_cancellation_overtakes_a_step(app):
+    run = app.start(signal("item"), step("book")).suspends("item")
+    send_without_host(run, ("item", None))
+    wait_seconds(1)
+    run.call("cancel")
+    wait_seconds(1)
+    app.deploy("v1")
+    [warning] = run.reaches("cancelled")["warnings"]
+    assert 'step "book" was requested late, and the cancellation' in warning["message"]
+
+
 def test_signals_that_wait_for_a_slow_step_are_not_missed_events(app, key):
     branches = parallel([signal("item"), step("price")], [signal("end")])
     run = app.start(step("slow", until=key), branches).logs("slow")
     for name, gap in (("item", 1), ("end", 2)):
         run.signal(name)
-        end = time.time() + gap
-        eventually(lambda end=end: time.time() > end)
+        wait_seconds(gap)
     app.release(key)
     assert "warnings" not in run.reaches("completed")
 

@@ -60,7 +60,7 @@ mod voided;
 mod waits;
 
 use callboard_proto::{
-    host::v1::{StepUpdate, StepUpdateResult, WorkflowExecution},
+    host::v1::{StepUpdate, StepUpdateResult, WorkflowExecution, workflow_request::Request},
     types::v1 as pb,
 };
 use callboard_types::{CallError, Tick};
@@ -118,7 +118,7 @@ impl Run {
     pub fn start(cx: &mut Context<'_>, start: Start) -> Self {
         let mut run = Self::load(new_state(cx, &start.input, &start.seed));
         run.state.parents.extend(start.parent);
-        run.begin_journal(cx, start.input, start.metadata);
+        run.begin_journal(cx, start.input, start.metadata, 0);
         run.has_not_begun = true;
         run.advance(cx);
         run
@@ -151,8 +151,14 @@ impl Run {
         &self.state
     }
 
-    fn begin_journal(&mut self, cx: &mut Context<'_>, input: Value, metadata: Metadata) {
-        cx.record(Entry { value: Some(input), metadata, ..Entry::new(Event::Started) });
+    fn begin_journal(
+        &mut self,
+        cx: &mut Context<'_>,
+        input: Value,
+        metadata: Metadata,
+        late_ms: i64,
+    ) {
+        cx.record(Entry { value: Some(input), metadata, late_ms, ..Entry::new(Event::Started) });
         self.execution = Some(Box::default());
     }
 
@@ -383,6 +389,9 @@ impl Run {
     /// Handles a request of the execution.
     pub fn on_request(&mut self, cx: &mut Context<'_>, asked: Asked) {
         if let Some(execution) = &mut self.execution {
+            if matches!(asked.request.request, Some(Request::Report(_))) {
+                lifecycle::end_due_waits(cx, &mut self.state);
+            }
             execution.on_request(cx, &mut self.state, asked);
         }
     }
@@ -480,7 +489,8 @@ impl Run {
         state.cancelled_restarts = if is_idle { state.cancelled_restarts + 1 } else { 0 };
         lifecycle::forget_journal(cx, state);
         dropped_fields::check(cx, state, self.build, [&history.input, &input]);
-        self.begin_journal(cx, input, history.metadata);
+        let late_ms = lag::of_restart(cx, &history);
+        self.begin_journal(cx, input, history.metadata, late_ms);
         let mut events = history.signals.into_unread();
         events.extend(history.decisions.into_cancellation());
         cx.changes.entries.extend(events.into_values());

@@ -90,7 +90,8 @@ impl Execution {
     }
 
     /// Returns the parts that outlive the execution.
-    pub(super) fn close(self, disconnect: Option<Disconnect>) -> (History, Unclaimed) {
+    pub(super) fn close(mut self, disconnect: Option<Disconnect>) -> (History, Unclaimed) {
+        self.history.resumed_at = self.delivery.lag.present(&self.history);
         let mut unclaimed = self.starter.unclaimed;
         if self.host.is_eager && self.host.number > 0 && disconnect == Some(Disconnect::Crashed) {
             unclaimed.eager_execution = Some(self.host.number);
@@ -207,7 +208,7 @@ impl Execution {
             _ => {
                 self.host.on_operation();
                 self.delivery.catch_up.on_request(cx, state, &self.history, &asked.request);
-                self.delivery.lag.on_request(cx, &self.history, &asked.request);
+                self.delivery.lag.on_request(cx, state, &self.history, &asked.request);
                 let follows =
                     self.request_order.on_request(cx, state, &self.history, &asked.request);
                 let origin = Origin::new(&self.history, follows);

@@ -32,7 +32,7 @@ pub(super) struct History {
     pub(super) retried_children: BTreeMap<String, String>,
     /// The number of retries of the run.
     pub(super) retries: u32,
-    /// When the run was last started, retried or forked.
+    /// When the run was last started, retried or forked, or would have been without an outage.
     pub(super) resumed_at: i64,
     pub(super) checkpoints: Checkpoints,
     pub(super) order: Order,
@@ -96,7 +96,7 @@ impl History {
         let rank = Rank::of(number, &entry);
         self.len += 1;
         if matches!(entry.event, Event::Started | Event::Retried | Event::Forked) {
-            self.resumed_at = entry.at;
+            self.resumed_at = entry.at.saturating_sub(entry.late_ms);
         }
         match entry.event {
             Event::Started => {

@@ -8,7 +8,7 @@ use callboard_proto::host::v1::{WorkflowRequest, workflow_request::Request};
 use super::{history::History, lifecycle::warn, request::describe};
 use crate::{
     context::Context,
-    journal::{Entry, Kind, label},
+    journal::{Entry, label},
     state::RunState,
 };
 
@@ -31,28 +31,42 @@ struct LateOperation {
 
 #[derive(Debug, Default)]
 pub(super) struct Lag {
-    /// The time of the latest event that the function has received.
+    /// When the function would have received its latest event without an outage.
     present: i64,
+    /// The end of the latest outage.
+    missed_until: i64,
     operations: Vec<LateOperation>,
 }
 
 impl Lag {
+    pub(super) fn present(&self, history: &History) -> i64 {
+        self.present.max(history.resumed_at)
+    }
+
     pub(super) fn on_request(
         &mut self,
-        cx: &Context<'_>,
+        cx: &mut Context<'_>,
+        state: &mut RunState,
         history: &History,
         request: &WorkflowRequest,
     ) {
-        let present = self.present.max(history.resumed_at);
+        let present = self.present(history);
         let is_late = cx.now.wall.saturating_sub(present) >= LAG_MS_MIN
             && history.get(&request.name).is_none()
             && history.idle_point.is_passed();
-        if is_late
-            && self.operations.len() < OPERATIONS_MAX
-            && let Some(duration) = least_duration_ms(request)
-        {
-            let (name, label) = describe(request);
-            let due_at = present.saturating_add_unsigned(duration.max(GAP_MS_MIN));
+        let Some(duration) = least_duration_ms(request).filter(|_| is_late) else { return };
+        let (name, label) = describe(request);
+        let due_at = present.saturating_add_unsigned(duration.max(GAP_MS_MIN));
+        let is_sleep = matches!(request.request, Some(Request::Sleep(_)));
+        let is_wait = is_sleep || matches!(request.request, Some(Request::Signal(_)));
+        let cancelled_at = history.decisions.cancelling_since().filter(|_| !request.shielded);
+        if is_sleep && duration == 0 {
+            if history.signals.has_any_after(due_at) {
+                report(cx, state, &label, "has read a time that is later than an unread signal");
+            }
+        } else if !is_wait && cancelled_at.is_some_and(|at| due_at < at) {
+            report(cx, state, &label, "the cancellation has overtaken it");
+        } else if self.operations.len() < OPERATIONS_MAX {
             self.operations.push(LateOperation { name, label, due_at, requested_at: cx.now.wall });
         }
     }
@@ -65,13 +79,14 @@ impl Lag {
         history: &History,
         (outcome, deadline): (&Entry, i64),
     ) {
-        let at = history.get(&outcome.name).map_or(0, |it| it.occurred_at).max(deadline);
+        let at = self.time_without_outage(history, outcome).max(deadline);
         self.present = self.present.max(at);
         let kind = outcome.kind.unwrap_or_default();
         let is_open = |name: &str| history.get(name).is_none_or(|it| it.ended.is_none());
-        self.operations.retain(|it| it.name == outcome.name || is_open(&it.name));
+        let is_receiver = |name: &str| name == outcome.name && outcome.has_received_signal();
+        self.operations.retain(|it| is_receiver(&it.name) || is_open(&it.name));
         // Steps and calls end in any order anyway.
-        if !matches!(kind, Kind::Signal | Kind::Sleep) || outcome.error.is_some() {
+        if !kind.is_wait() || outcome.error.is_some() {
             return;
         }
         let overtaken = self.operations.iter().find(|it| it.due_at < at && at < it.requested_at);
@@ -80,23 +95,44 @@ impl Lag {
             true => "has received a signal that would have missed its timeout".to_owned(),
             false => format!("{} has overtaken it", label(kind, &outcome.name, &outcome.target)),
         };
-        let text = format!(
-            "the function has missed events while it was not running, so {} was requested late, and {effect}. The run may \
-             have taken another path than without that delay. If the order matters, handle the events in one branch, and use \
-             a fixed time for a deadline",
-            late.label
-        );
-        warn(cx, state, "EVENTS_MISSED", text);
+        report(cx, state, &late.label, &effect);
+    }
+
+    /// An operation that began late keeps the function behind, unless it would have outlasted the outage.
+    fn time_without_outage(&mut self, history: &History, outcome: &Entry) -> i64 {
+        let at = history.get(&outcome.name).map_or(0, |it| it.occurred_at);
+        let present = self.present(history);
+        let lag = outcome.since.saturating_sub(present);
+        if at == 0 || outcome.has_received_signal() || lag < LAG_MS_MIN {
+            return at;
+        }
+        if present >= self.missed_until {
+            self.missed_until = outcome.since;
+        }
+        Some(at.saturating_sub(lag)).filter(|it| *it < self.missed_until).unwrap_or(at)
     }
 }
 
-/// Returns `None` for an operation whose end does not depend on when it is requested.
+/// Returns the value for [`Entry::late_ms`] with which a restart keeps the function behind its unread signals.
+pub(super) fn of_restart(cx: &Context<'_>, history: &History) -> i64 {
+    let lag = cx.now.wall.saturating_sub(history.resumed_at);
+    if lag >= LAG_MS_MIN && history.signals.has_any_after(history.resumed_at) { lag } else { 0 }
+}
+
+fn report(cx: &mut Context<'_>, state: &mut RunState, operation: &str, effect: &str) {
+    let text = format!(
+        "the function has missed events while it was not running, so {operation} was requested late, and {effect}. The run \
+         may have taken another path than without that delay. If the order matters, handle the events in one branch, and fix \
+         each deadline before the first wait"
+    );
+    warn(cx, state, "EVENTS_MISSED", text);
+}
+
+/// Returns `None` for an operation whose outcome does not depend on when it is requested.
 fn least_duration_ms(request: &WorkflowRequest) -> Option<u64> {
     match request.request.as_ref()? {
-        Request::Step(_) | Request::Call(_) | Request::Child(_) => Some(0),
-        Request::Sleep(sleep) => {
-            Some(sleep.duration_ms).filter(|it| *it > 0 && sleep.until_ms == 0)
-        }
+        Request::Step(_) | Request::Call(_) | Request::Child(_) | Request::Permit(_) => Some(0),
+        Request::Sleep(sleep) => (sleep.until_ms == 0).then_some(sleep.duration_ms),
         Request::Signal(wait) => wait.timeout_ms,
         _ => None,
     }

@@ -131,8 +131,8 @@ pub(super) fn on_timer(cx: &mut Context<'_>, state: &mut RunState) {
     end_due_waits(cx, state);
 }
 
-/// Ends the waits that are due. A signal must not overtake a timer that is only late.
-fn end_due_waits(cx: &mut Context<'_>, state: &mut RunState) {
+/// Ends the waits that are due. A signal or a step's result must not overtake a timer that is only late.
+pub(super) fn end_due_waits(cx: &mut Context<'_>, state: &mut RunState) {
     if state.waiting.on_due(cx) {
         wake(cx, state);
     }

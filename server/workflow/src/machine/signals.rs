@@ -23,6 +23,8 @@ pub(super) struct Signals {
     counts: BTreeMap<String, u32>,
     bytes: u64,
     has_delivered: bool,
+    /// When the latest signal arrived.
+    latest_at: i64,
 }
 
 impl Signals {
@@ -54,6 +56,11 @@ impl Signals {
         self.counts.keys().any(|name| self.arrival(name).is_some_and(|it| it < number))
     }
 
+    /// Returns true if a signal is unread, and one has arrived after this time.
+    pub(super) fn has_any_after(&self, time: i64) -> bool {
+        !self.is_empty() && self.latest_at > time
+    }
+
     fn first_key(&self, name: &str) -> Option<&(String, u64)> {
         let (key, _) = self.unread.range((name.to_owned(), 0)..).next()?;
         (key.0 == name).then_some(key)
@@ -76,6 +83,7 @@ impl Signals {
     }
 
     pub(super) fn add(&mut self, number: u64, signal: Entry) {
+        self.latest_at = self.latest_at.max(signal.at);
         self.bytes += signal.value.as_ref().map_or(0, Value::size);
         *self.counts.entry(signal.name.clone()).or_default() += 1;
         self.unread.insert((signal.name.clone(), number), signal);

@@ -10,3 +10,4 @@ mod limits;
 mod patches;
 mod replay;
 mod requests_in_transit;
+mod timers;
