@@ -57,6 +57,23 @@ internal static class WorkflowStepTests
         Equal("shop", await Run(node).ResultAsync());
     }
 
+    public static async Task AnUndoSeesTheAsyncLocalsOfItsStep()
+    {
+        AsyncLocal<string> tenant = new();
+        List<string?> undone = [];
+        await using var node = await StartAsync(async (wf, _) =>
+        {
+            foreach (var name in "acme globex".Split(' '))
+            {
+                tenant.Value = name;
+                await wf.StepAsync(name, _ => Task.CompletedTask, async _ => undone.Add(tenant.Value));
+            }
+            throw new ActorException("NO_CAPACITY", "No server is free.");
+        });
+        await Throws<CallboardException>("", () => Run(node).ResultAsync());
+        Equal("globex acme", string.Join(' ', undone));
+    }
+
     public static async Task AnExceptionKeepsItsMessageCodesDataAndCauses()
     {
         var thrown = new AggregateException(

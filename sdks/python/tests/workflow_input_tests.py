@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+from contextvars import ContextVar
 from dataclasses import dataclass
 from datetime import datetime, timezone
 from typing import Any
@@ -112,6 +113,23 @@ async def the_error_of_a_step_keeps_its_notes() -> None:
 
     async with TestNode(load, always_replay=True) as node:
         assert await load.ref(node.client, "r").run() == ["in line 3"]
+
+
+async def an_undo_sees_the_context_variables_of_its_step() -> None:
+    tenant: ContextVar[str] = ContextVar("tenant")
+    undone = []
+
+    @workflow
+    async def provision(wf: Workflow, _: None) -> None:
+        for name in ("acme", "globex"):
+            tenant.set(name)
+            await wf.step(name, tenant.get, undo=lambda it: undone.append((it, tenant.get())))
+        raise ActorError(Code.ABORTED, "NO_CAPACITY")
+
+    async with TestNode(provision, always_replay=True) as node:
+        with pytest.raises(CallError, match="NO_CAPACITY"):
+            await provision.ref(node.client, "r").run()
+    assert undone == [("globex", "globex"), ("acme", "acme")]
 
 
 def _release(seat: str, _: object) -> None:

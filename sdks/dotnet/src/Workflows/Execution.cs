@@ -62,7 +62,7 @@ internal sealed class Execution(Turn turn, object workflow, Callbacks callbacks,
     public async Task<WorkflowResponse> RequestAsync(Operation operation, Func<UndoOrder, Task>? undo = null)
     {
         AttemptRunner.RequireOutsideStep(operation.Name);
-        operation = operation with { HasUndo = undo is not null && _compensations.TryAdd(operation.Name, undo) };
+        operation = operation with { HasUndo = undo is not null && _compensations.TryAdd(operation.Name, InCurrentContext(undo)) };
         while (true)
         {
             var response = await Requests.ExchangeAsync(operation);
@@ -76,7 +76,6 @@ internal sealed class Execution(Turn turn, object workflow, Callbacks callbacks,
             {
                 return response;
             }
-            RaceBranch.Leave();
             await _compensations[order.Of](order);
         }
     }
@@ -96,6 +95,21 @@ internal sealed class Execution(Turn turn, object workflow, Callbacks callbacks,
     public JsonElement Checked(JsonElement value) => StepValues.Limited(value, "value", turn.Execution!.ValueBytesMax);
 
     public string? ClassOf(Exception error) => Requests.IsExtended ? ErrorClasses.Describe(error) : null;
+
+    /// <summary>Lets a compensation see the AsyncLocal values of its operation, but takes it out of that operation's race.</summary>
+    private static Func<UndoOrder, Task> InCurrentContext(Func<UndoOrder, Task> undo)
+    {
+        var context = ExecutionContext.Capture();
+        return async order =>
+        {
+            if (context is not null)
+            {
+                ExecutionContext.Restore(context);
+            }
+            RaceBranch.Leave();
+            await undo(order);
+        };
+    }
 
     private async Task<TurnResult> FinishAsync(Func<WorkflowContext, Task<JsonElement>> function)
     {

@@ -8,9 +8,11 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable
+from contextvars import Context
 from types import CellType
 from typing import NamedTuple
 
+from .branches import outside
 from .captured import cells_of
 from .protocol.callboard.host.v1.workflow_pb2 import UndoOperation, WorkflowRequest
 from .workflowstep import StepBody
@@ -32,13 +34,13 @@ class Compensations:
 
     def __init__(self, warn: Callable[[str, str], None]) -> None:
         self._warn = warn
-        self._undos: dict[str, tuple[object, _Prepare]] = {}
+        self._undos: dict[str, tuple[object, _Prepare, Context]] = {}
         #: The first capture of each variable, by the id of its cell.
         self._captures: dict[int, _Capture] = {}
 
     def add(self, operation: str, undo: object, prepare: _Prepare) -> None:
         """Records the application's `undo`, and the function that wraps it."""
-        self._undos[operation] = (undo, prepare)
+        self._undos[operation] = (undo, prepare, outside())
         self._check_variables(undo)
         for variable, cell in cells_of(undo).items():
             # The function may assign the variable later, or replace a placeholder.
@@ -46,11 +48,11 @@ class Compensations:
                 if (value := cell.cell_contents) is not None:
                     self._captures.setdefault(id(cell), _Capture(operation, variable, cell, value))
 
-    def prepare(self, order: UndoOperation) -> _Prepared:
-        """Returns the compensation that the node has asked for."""
-        undo, prepare = self._undos[order.of]
+    def prepare(self, order: UndoOperation) -> tuple[_Prepared, Context]:
+        """Returns a compensation, and the context in which its operation was requested."""
+        undo, prepare, context = self._undos[order.of]
         self._check_variables(undo)
-        return prepare(order)
+        return context.run(prepare, order), context.copy()
 
     def clear(self) -> None:
         """Releases the objects of the function."""

@@ -380,7 +380,8 @@ class Execution:
         if not self._number and not undo.idempotency_key:
             undo.idempotency_key = derive_key(self._turn.execution.token, undo.of)
         try:
-            await self._start(_Operation(*self.compensations.prepare(undo)))
+            (request, body), context = self.compensations.prepare(undo)
+            await self._start(_Operation(request, body, context=context))
         except Exception as error:
             self._crash(error)
         self._send(operation.request, operation)
