@@ -89,8 +89,9 @@ def observed(run):
     notes = run.events("note")
     last = [it for it in notes if it["execution"] == notes[-1]["execution"]]
     lines = [f"{it['name']}: {json.dumps(it['value'])}" for it in last]
-    # The times that a function reads do differ.
-    warnings = [it for it in state.get("warnings", []) if "has read a time" not in it["message"]]
+    # An outage does change the times that a function reads, and whether it can still be cancelled.
+    expected = re.compile("has read a time|the cancellation has overtaken the end")
+    warnings = [it for it in state.get("warnings", []) if not expected.search(it["message"])]
     return [f"warnings: {warnings}", *(re.sub(r"\d{13}", "TIME", it) for it in lines)]
 
 

@@ -70,13 +70,15 @@ def check(program, state, events, acknowledged):
     assert state["status"] in [planned] + ["cancelled"] * program.is_cancelled, state
     assert state["status"] != "failed" or state["error"]["reason"] == "PLANNED", state
     for warning in state.get("warnings", []):
+        if warning["reason"] == "EVENTS_MISSED":
+            continue
         assert '"' in warning["message"], warning
         name = warning["message"].split('"')[1].split("/")[-1]
         if warning["reason"] == "RESULT_AFTER_TIMEOUT":
             assert "timeout_ms" in program.steps[name], warning
         elif warning["reason"] == "ATTEMPT_LOST":
             assert "undo" in program.steps[name] and state["status"] != "completed", warning
-        elif warning["reason"] != "EVENTS_MISSED":
+        else:
             assert warning["reason"] in ("STEP_NOT_AWAITED", "OVERLAPPING_WAITS"), warning
             assert name in program.native_rivals, warning
     effects = Effects(program, events)

@@ -61,11 +61,11 @@ DEBOUNCE = [signal("item"), signal("end", timeout_ms=300)]
 #: Programs that receive "item" and later "end", each with the text of its warning.
 DELAYED = {
     "step": ([race("r", a=[listen(step("price"))], b=[signal("end")])], 'step "r/a/item-0/price"'),
-    "timeout": (DEBOUNCE, "would have missed its timeout"),
+    "timeout": (DEBOUNCE, "its own timeout"),
     "sleep": ([signal("item"), race("r", a=[sleep("s", 300)], b=[signal("end")])], 'sleep "r/a/s"'),
     "limit": ([race("r", a=[listen(limit("l", "free", concurrency=99))], b=[signal("end")])], "/l"),
-    "timeout after a step": ([DEBOUNCE[0], step("offer"), DEBOUNCE[1]], "missed its timeout"),
-    "timeout after a restart": ([DEBOUNCE[0], restart(DEBOUNCE[1])], "missed its timeout"),
+    "timeout after a step": ([DEBOUNCE[0], step("offer"), DEBOUNCE[1]], "its own timeout"),
+    "timeout after a restart": ([DEBOUNCE[0], restart(DEBOUNCE[1])], "its own timeout"),
     "time": ([signal("item"), op("now", "at"), signal("end")], "has read a time"),
     "long timeout": ([signal("item"), signal("end", timeout_ms=DAY)], None),
     "listener without a step": ([race("r", a=[listen()], b=[signal("end")])], None),
@@ -87,15 +87,27 @@ def test_a_run_warns_if_a_missed_event_overtakes_an_operation(app):
         assert found == [("EVENTS_MISSED", True)] * bool(text), (name, warnings)
 
 
-def test_a_run_warns_if_a_missed_cancellation_overtakes_a_step(app):
-    run = app.start(signal("item"), step("book")).suspends("item")
+def test_a_run_warns_if_a_missed_signal_overtakes_an_interrupted_step(app, key):
+    run = app.start(race("r", a=[step("work", until=key)], b=[signal("end")])).waits("r/a/work")
+    app.deploy()
+    wait_seconds(1)
+    run.signal("end")
+    wait_seconds(2)
+    app.deploy("v1")
+    messages = [it["message"] for it in run.reaches("completed")["warnings"]]
+    assert any('has overtaken step "r/a/work"' in it for it in messages), messages
+
+
+@pytest.mark.parametrize(("rest", "label"), [([step("book")], 'step "book"'), ([], "the end")])
+def test_a_run_warns_if_a_missed_cancellation_overtakes_its_reaction(app, rest, label):
+    run = app.start(signal("item"), *rest).suspends("item")
     send_without_host(run, ("item", None))
     wait_seconds(1)
     run.call("cancel")
     wait_seconds(1)
     app.deploy("v1")
     [warning] = run.reaches("cancelled")["warnings"]
-    assert 'step "book" was requested late, and the cancellation' in warning["message"]
+    assert f"the cancellation has overtaken {label}" in warning["message"]
 
 
 def test_signals_that_wait_for_a_slow_step_are_not_missed_events(app, key):

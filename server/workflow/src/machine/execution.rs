@@ -201,6 +201,7 @@ impl Execution {
             }
             Some(Request::Finish(_) | Request::Restart(_)) => {
                 self.delivery.has_returned = true;
+                self.delivery.lag.on_request(cx, state, &self.history, &asked.request);
                 self.last_request =
                     Some(LastRequest::new(asked.request, &self.history, cx.now.tick));
             }

@@ -8,7 +8,7 @@ use callboard_proto::host::v1::{WorkflowRequest, workflow_request::Request};
 use super::{history::History, lifecycle::warn, request::describe};
 use crate::{
     context::Context,
-    journal::{Entry, label},
+    journal::{Entry, Kind, label},
     state::RunState,
 };
 
@@ -62,11 +62,11 @@ impl Lag {
         let cancelled_at = history.decisions.cancelling_since().filter(|_| !request.shielded);
         if is_sleep && duration == 0 {
             if history.signals.has_any_after(due_at) {
-                report(cx, state, &label, "has read a time that is later than an unread signal");
+                report(cx, state, &format!("{name:?} has read a time after an unread signal's"));
             }
         } else if !is_wait && cancelled_at.is_some_and(|at| due_at < at) {
-            report(cx, state, &label, "the cancellation has overtaken it");
-        } else if self.operations.len() < OPERATIONS_MAX {
+            report(cx, state, &format!("the cancellation has overtaken {label}"));
+        } else if !name.is_empty() && self.operations.len() < OPERATIONS_MAX {
             self.operations.push(LateOperation { name, label, due_at, requested_at: cx.now.wall });
         }
     }
@@ -80,6 +80,7 @@ impl Lag {
         (outcome, deadline): (&Entry, i64),
     ) {
         let at = self.time_without_outage(history, outcome).max(deadline);
+        let is_latest = at > self.present(history);
         self.present = self.present.max(at);
         let kind = outcome.kind.unwrap_or_default();
         let is_open = |name: &str| history.get(name).is_none_or(|it| it.ended.is_none());
@@ -89,13 +90,18 @@ impl Lag {
         if !kind.is_wait() || outcome.error.is_some() {
             return;
         }
-        let overtaken = self.operations.iter().find(|it| it.due_at < at && at < it.requested_at);
-        let Some(late) = overtaken else { return };
-        let effect = match late.name == outcome.name {
-            true => "has received a signal that would have missed its timeout".to_owned(),
-            false => format!("{} has overtaken it", label(kind, &outcome.name, &outcome.target)),
+        let late = self.operations.iter().find(|it| it.due_at < at && at < it.requested_at);
+        let was_missed = is_latest
+            && outcome.has_received_signal()
+            && outcome.at.saturating_sub(at) >= LAG_MS_MIN;
+        let overtaken = match late {
+            Some(late) if late.name == outcome.name => "its own timeout".to_owned(),
+            Some(late) => late.label.clone(),
+            None if was_missed && let Some(stalled) = find_stalled(state, at) => stalled,
+            None => return,
         };
-        report(cx, state, &late.label, &effect);
+        let event = label(kind, &outcome.name, &outcome.target);
+        report(cx, state, &format!("{event} has overtaken {overtaken}"));
     }
 
     /// An operation that began late keeps the function behind, unless it would have outlasted the outage.
@@ -119,11 +125,18 @@ pub(super) fn of_restart(cx: &Context<'_>, history: &History) -> i64 {
     if lag >= LAG_MS_MIN && history.signals.has_any_after(history.resumed_at) { lag } else { 0 }
 }
 
-fn report(cx: &mut Context<'_>, state: &mut RunState, operation: &str, effect: &str) {
+/// Returns the label of an operation that needs a host, and that began well before this time.
+fn find_stalled(state: &RunState, time: i64) -> Option<String> {
+    let mut effects = state.waiting.iter().filter(|it| matches!(it.kind, Kind::Step | Kind::Child));
+    let stalled = effects.find(|it| it.since.saturating_add_unsigned(GAP_MS_MIN) < time)?;
+    Some(label(stalled.kind, &stalled.name, &stalled.target))
+}
+
+fn report(cx: &mut Context<'_>, state: &mut RunState, effect: &str) {
     let text = format!(
-        "the function has missed events while it was not running, so {operation} was requested late, and {effect}. The run \
-         may have taken another path than without that delay. If the order matters, handle the events in one branch, and fix \
-         each deadline before the first wait"
+        "the function has missed events while it was not running, and {effect}. The run may have taken another path than \
+         without that delay. If the order matters, receive the events with `race` in one loop, and fix each deadline before \
+         the first wait"
     );
     warn(cx, state, "EVENTS_MISSED", text);
 }
@@ -132,6 +145,7 @@ fn report(cx: &mut Context<'_>, state: &mut RunState, operation: &str, effect: &
 fn least_duration_ms(request: &WorkflowRequest) -> Option<u64> {
     match request.request.as_ref()? {
         Request::Step(_) | Request::Call(_) | Request::Child(_) | Request::Permit(_) => Some(0),
+        Request::Finish(_) => Some(0),
         Request::Sleep(sleep) => (sleep.until_ms == 0).then_some(sleep.duration_ms),
         Request::Signal(wait) => wait.timeout_ms,
         _ => None,
