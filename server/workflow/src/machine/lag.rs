@@ -66,7 +66,10 @@ impl Lag {
             }
         } else if !is_wait && cancelled_at.is_some_and(|at| due_at < at) {
             report(cx, state, &format!("the cancellation has overtaken {label}"));
-        } else if !name.is_empty() && self.operations.len() < OPERATIONS_MAX {
+        } else if !name.is_empty()
+            && self.operations.len() < OPERATIONS_MAX
+            && history.refusal(&name, request.shielded).is_none()
+        {
             self.operations.push(LateOperation { name, label, due_at, requested_at: cx.now.wall });
         }
     }
