@@ -151,6 +151,17 @@ def test_a_restart_leaves_children_running(app, key):
     assert app.start(child("c", id=key)).failure() == "RUN_CONFLICT"
 
 
+def test_only_a_child_that_had_already_finished_gives_a_warning(app, key):
+    def warnings():
+        run = app.start(child("c", step("a", value=1), id=key))
+        assert run.result() == [[1]]
+        return [it["reason"] for it in run.state().get("warnings", [])]
+
+    assert warnings() == []
+    assert warnings() == ["CHILD_REUSED"]
+    assert app.run(key).names() == ["a"]
+
+
 @pytest.mark.parametrize("actor_type", ["Ledger", "Cache"])
 @pytest.mark.parametrize(
     ("action", "argument", "result"),

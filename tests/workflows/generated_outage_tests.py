@@ -30,16 +30,26 @@ def start(app, gap_ms, tick_ms):
     now = app.node.advance(0)
     starts = [now + gap_ms * (period + 2) for period in range(PERIODS)]
     programs = [Program(seed, starts, tick_ms) for seed in SEEDS]
-    runs = [app.start(*program.instructions) for program in programs]
-    app.node.advance(0)
+    runs = []
+    for program in programs:
+        runs.append(app.start(*program.instructions))
+        # On a busy machine, all runs together can exceed the time for which the clock waits.
+        app.node.advance(0)
     return starts, list(zip(runs, programs, strict=True))
 
 
-def run_with_outage(app):
+def run_with_outage(app, gap_ms=GAP_MS):
     """Returns the runs, and for each the calls that arrived before each period."""
     offset = app.node.advance(0) - time.time() * 1000
-    starts, started = start(app, GAP_MS, tick_ms=1)
+    starts, started = start(app, gap_ms, tick_ms=1)
     app.deploy()
+    if time.time() * 1000 + offset >= starts[0]:
+        # A slow machine has passed the first deadlines before the outage began.
+        assert gap_ms < 8 * GAP_MS
+        for run, _ in started:
+            app.node.post(f"{run.actor}/terminate", {})
+        app.deploy("v1")
+        return run_with_outage(app, 2 * gap_ms)
     calls = {run: program.calls() for run, program in started}
     for period, at in enumerate(starts):
         for run, own in calls.items():
@@ -89,8 +99,8 @@ def observed(run):
     notes = run.events("note")
     last = [it for it in notes if it["execution"] == notes[-1]["execution"]]
     lines = [f"{it['name']}: {json.dumps(it['value'])}" for it in last]
-    # An outage does change the times that a function reads, and whether it can still be cancelled.
-    expected = re.compile("has read a time|the cancellation has overtaken the end")
+    # An outage does change the times that a function reads, and when it ends.
+    expected = re.compile("has read a time|has overtaken the end")
     warnings = [it for it in state.get("warnings", []) if not expected.search(it["message"])]
     return [f"warnings: {warnings}", *(re.sub(r"\d{13}", "TIME", it) for it in lines)]
 

@@ -4,6 +4,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from processes import eventually
 from programs import (
     DAY,
     HOUR,
@@ -55,6 +56,25 @@ def test_no_period_has_more_permits_than_the_rate(app, key):
     app.node.advance(4 * DAY)
     times = sorted(run.result()[1] for run in runs)
     assert [round((time - times[0]) / DAY) for time in times] == sorted([0, 1, 2, 3] * 10)
+
+
+@pytest.mark.parametrize("is_on_step", [False, True])
+def test_permits_do_not_pile_up_while_no_host_runs(app, key, is_on_step):
+    slot = limit("slot", key, rate=1, period_ms=1000)
+    use = [step("slot", limit=slot["limit"])] if is_on_step else [slot]
+    runs = [app.start(*use, op("now", "at")) for _ in range(12)]
+    runs[-1].until(lambda state: state["operations"])
+    app.deploy()
+    eventually(lambda: all(it["state"] != "queued" for run in runs for it in waiting(run)))
+    late = [run for run in runs if run.state()["status"] != "completed"]
+    app.deploy("v1")
+    times = sorted(run.result()[1] for run in late)
+    # One run may have received its permit just before the host was killed.
+    assert times[-1] - times[0] >= 1000 * (len(late) - 3) > 0
+
+
+def waiting(run):
+    return run.state().get("waiting", [])
 
 
 @pytest.mark.parametrize("action", ["cancel", "terminate", "signal.fail", "signal.restart"])

@@ -9,6 +9,7 @@ from processes import eventually
 from programs import (
     DAY,
     catch,
+    child,
     first,
     limit,
     note,
@@ -67,6 +68,7 @@ DELAYED = {
     "timeout after a step": ([DEBOUNCE[0], step("offer"), DEBOUNCE[1]], "its own timeout"),
     "timeout after a restart": ([DEBOUNCE[0], restart(DEBOUNCE[1])], "its own timeout"),
     "time": ([signal("item"), op("now", "at"), signal("end")], "has read a time"),
+    "unread signal": ([signal("item")], "an unread signal has overtaken the end"),
     "long timeout": ([signal("item"), signal("end", timeout_ms=DAY)], None),
     "listener without a step": ([race("r", a=[listen()], b=[signal("end")])], None),
     "sequence": ([signal("item"), step("price"), signal("end")], None),
@@ -87,6 +89,16 @@ def test_a_run_warns_if_a_missed_event_overtakes_an_operation(app):
         assert found == [("EVENTS_MISSED", True)] * bool(text), (name, warnings)
 
 
+def test_a_child_inherits_the_delay_of_its_parent(app, key):
+    run = app.start(signal("go"), child("c", op("now", "at"), id=key)).suspends("go")
+    send_without_host(run, ("go", None))
+    wait_seconds(2)
+    app.deploy("v1")
+    run.result()
+    [warning] = app.run(key).state()["warnings"]
+    assert '"at" has read a time' in warning["message"]
+
+
 def test_a_run_warns_if_a_missed_signal_overtakes_an_interrupted_step(app, key):
     run = app.start(race("r", a=[step("work", until=key)], b=[signal("end")])).waits("r/a/work")
     app.deploy()
@@ -98,7 +110,48 @@ def test_a_run_warns_if_a_missed_signal_overtakes_an_interrupted_step(app, key):
     assert any('has overtaken step "r/a/work"' in it for it in messages), messages
 
 
-@pytest.mark.parametrize(("rest", "label"), [([step("book")], 'step "book"'), ([], "the end")])
+def test_a_run_stays_behind_after_an_interrupted_operation(app, key):
+    """Without the outage, each run would have been ready well before the signal "end"."""
+    lost = step("lost", until=key)
+    endless = step("next", until="never")
+    contest = race("r", a=[endless], b=[signal("end")])
+    programs = {
+        "step": [lost, contest],
+        "child": [child("c", lost), contest],
+        "grandchild": [child("c", child("c", lost)), contest],
+        "restart": [lost, restart(contest)],
+        "timeout": [lost, signal("end", timeout_ms=3000)],
+        "child in a race": [race("r", a=[child("c", lost, endless)], b=[signal("end")])],
+        "sequence": [lost, signal("end")],
+        "caught up": [lost, signal("go"), contest],
+    }
+    runs = {name: app.start(*program) for name, program in programs.items()}
+    for name in ("step", "restart", "timeout", "sequence", "caught up"):
+        runs[name].waits("lost")
+    app.deploy()
+    wait_seconds(3)
+    app.release(key)
+    app.deploy("v1")
+    runs["caught up"].waits("go").signal("go")
+    for name in ("step", "child", "grandchild", "restart", "caught up"):
+        runs[name].waits("r/a/next")
+    wait_seconds(0.6)
+    for run in runs.values():
+        run.signal("end")
+    warned = [name for name, run in runs.items() if "warnings" in run.reaches("completed")]
+    assert warned == [name for name in programs if name not in ("sequence", "caught up")]
+
+
+CANCELLED = {
+    'step "book"': [step("book")],
+    'tell "add"': [tell("add", "Ledger/cancelled/add")],
+    'sleep "pause"': [sleep("pause", 100)],
+    'step "flush"': [shielded(step("flush"))],
+    "the end": [],
+}
+
+
+@pytest.mark.parametrize(("label", "rest"), CANCELLED.items())
 def test_a_run_warns_if_a_missed_cancellation_overtakes_its_reaction(app, rest, label):
     run = app.start(signal("item"), *rest).suspends("item")
     send_without_host(run, ("item", None))

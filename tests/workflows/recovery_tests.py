@@ -280,7 +280,10 @@ def test_a_deploy_can_lower_the_attempts_of_a_waiting_step(app):
     run = app.start(version(v1=old, v2=new)).waits("a", "retrying")
     app.deploy("v2")
     app.node.advance(60_000)
-    assert "lowered" in run.reaches("failed")["error"]["message"]
+    error = run.reaches("failed")["error"]
+    [attempt] = [it["error"] for it in run.journal() if it["event"] == "attemptFailed"]
+    assert attempt["class"]
+    assert [error[it] for it in ("class", "message")] == [attempt["class"], attempt["message"]]
     assert run.names() == ["a"]
 
 

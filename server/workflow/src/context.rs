@@ -69,6 +69,8 @@ pub struct Context<'a> {
     pub is_crowded: bool,
     /// True if more than one host is connected.
     pub has_other_hosts: bool,
+    /// True if no host of the workflow is connected.
+    pub lacks_hosts: bool,
     /// The changes so far.
     pub changes: Changes,
 }

@@ -171,9 +171,12 @@ pub struct Entry {
     /// and for a limit or a patch that new code has added in front of stored operations.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) ordered: bool,
-    /// How long after its due time a wait has ended, or how long an outage has delayed a restart, in milliseconds.
+    /// How long after its due time a wait has ended, in milliseconds.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) late_ms: i64,
+    /// How long an outage has delayed an operation or a restart, in milliseconds.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) delay_ms: i64,
     /// True if neither a race nor a cancellation stops the operation.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) shielded: bool,

@@ -6,6 +6,7 @@
 
 mod check;
 mod context;
+mod delay;
 mod journal;
 mod machine;
 mod message;

@@ -77,7 +77,8 @@ use self::{
     updates::Unclaimed,
 };
 use crate::{
-    context::{Context, Count},
+    context::{Context, Count, Now},
+    delay,
     journal::{Entry, Event, Kind},
     message::{Message, RetryOptions, Waiter},
     state::{Blocked, RunState, Status},
@@ -115,10 +116,12 @@ pub struct Run {
 
 impl Run {
     /// Creates a run.
-    pub fn start(cx: &mut Context<'_>, start: Start) -> Self {
+    pub fn start(cx: &mut Context<'_>, mut start: Start) -> Self {
+        let delay_ms = start.metadata.remove(sending::DELAY_ENTRY);
+        let delay_ms = delay_ms.and_then(|it| it.parse::<u32>().ok()).unwrap_or(0);
         let mut run = Self::load(new_state(cx, &start.input, &start.seed));
         run.state.parents.extend(start.parent);
-        run.begin_journal(cx, start.input, start.metadata, 0);
+        run.begin_journal(cx, start.input, start.metadata, delay_ms.into());
         run.has_not_begun = true;
         run.advance(cx);
         run
@@ -139,8 +142,9 @@ impl Run {
     }
 
     /// Delays the next execution of a run that was loaded by a node which has owned it since `owned_since`.
-    pub fn await_hosts(&mut self, owned_since: Tick) {
+    pub fn await_hosts(&mut self, owned_since: Tick, now: Now) {
         if self.state.active {
+            self.state.waiting.on_loaded(now);
             self.setbacks.await_hosts(owned_since);
         }
     }
@@ -156,9 +160,9 @@ impl Run {
         cx: &mut Context<'_>,
         input: Value,
         metadata: Metadata,
-        late_ms: i64,
+        delay_ms: i64,
     ) {
-        cx.record(Entry { value: Some(input), metadata, late_ms, ..Entry::new(Event::Started) });
+        cx.record(Entry { value: Some(input), metadata, delay_ms, ..Entry::new(Event::Started) });
         self.execution = Some(Box::default());
     }
 
@@ -274,6 +278,9 @@ impl Run {
 
     /// Handles the update of an attempt.
     pub fn on_update(&mut self, cx: &mut Context<'_>, update: StepUpdate) -> StepUpdateResult {
+        if update.report.is_some() {
+            lifecycle::end_due_waits(cx, &mut self.state);
+        }
         updates::apply(
             cx,
             &mut self.state,
@@ -316,6 +323,8 @@ impl Run {
                 let mut history = History::load(entries);
                 // `callboard types check` reads the journal after the state, so an operation may have ended since.
                 self.state.waiting.0.retain(|pending| history.add_pending(pending));
+                let begun = self.state.waiting.iter().map(|it| it.since);
+                history.acted_at = begun.fold(history.acted_at, i64::max);
                 history.idle_point = IdlePoint::of(&self.state);
                 self.state.waiting.interrupt(cx, 0, None);
                 self.setbacks.on_prepared(cx, &self.state);
@@ -367,6 +376,7 @@ impl Run {
         self.has_not_begun = false;
         execution.host.turn_id = Some(turn_id);
         execution.host.on_activity(cx.now.tick);
+        execution.delivery.lag.woken_at = cx.now.wall;
         self.build = cx.build;
         if self.state.input_build == 0 {
             self.state.input_build = cx.build;
@@ -489,8 +499,8 @@ impl Run {
         state.cancelled_restarts = if is_idle { state.cancelled_restarts + 1 } else { 0 };
         lifecycle::forget_journal(cx, state);
         dropped_fields::check(cx, state, self.build, [&history.input, &input]);
-        let late_ms = lag::of_restart(cx, &history);
-        self.begin_journal(cx, input, history.metadata, late_ms);
+        let delay_ms = delay::between(history.resumed_at, cx.now.wall);
+        self.begin_journal(cx, input, history.metadata, delay_ms);
         let mut events = history.signals.into_unread();
         events.extend(history.decisions.into_cancellation());
         cx.changes.entries.extend(events.into_values());

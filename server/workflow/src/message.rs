@@ -58,6 +58,10 @@ pub enum Message {
     AwaitChild(Waiter),
     /// Cancels a run for the parent with this ticket.
     CancelChild(String),
+    /// Tells a parent by how many milliseconds an outage has delayed the child with this ticket. Format 1 lacks it.
+    Delayed(String, i64),
+    /// Gives a parent a warning with this reason and message. Format 1 lacks it.
+    Warning(String, String),
     /// Requests a permit.
     Acquire(PermitRequest),
     /// Grants a permit of this limiter. A run that does not want it declines it.

@@ -4,6 +4,8 @@ use callboard_types::ErrorKind;
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    context::Now,
+    delay::Delay,
     journal::{Entry, Event, Kind, UNDO_PREFIX},
     value::{Address, Failure, Value, is_default},
 };
@@ -162,6 +164,8 @@ pub struct Pending {
     /// The reason why the result of the last attempt cannot be stored. Only an operator repeats such a step.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) invalid_result: Option<String>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) delay: Delay,
     /// The remaining fields are copied to the [`Entry`].
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) repeatable: bool,
@@ -188,6 +192,12 @@ impl Pending {
     /// Returns when the latest attempt began. With an advanced test clock, the result can be earlier.
     pub(crate) fn attempt_since(&self) -> i64 {
         self.since.max(self.timeout_at.saturating_sub_unsigned(self.timeout_ms))
+    }
+
+    /// Notes that the latest attempt may be lost.
+    pub(crate) fn stall(&mut self, now: Now) {
+        let started_at = self.timeout_at.saturating_sub_unsigned(self.timeout_ms);
+        self.delay.stall(self.since.max(started_at.saturating_add_unsigned(now.offset_ms)));
     }
 
     pub(crate) fn is_compensation(&self) -> bool {

@@ -189,6 +189,9 @@ pub struct RunState {
     /// What a retry of the failed run would do. Format 1 lacks it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) repair: Option<Box<Repair>>,
+    /// True if the run has told its parents that an outage has delayed it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) is_behind: bool,
 }
 
 /// A problem that does not stop the run.

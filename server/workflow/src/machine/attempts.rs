@@ -27,11 +27,14 @@ const SAVE_AFTER_MS: u64 = 500;
 const DISCONNECTED_SILENCE_MS: u64 = 5_000;
 /// The most silence that one check counts, in milliseconds. A node that was paused could not hear the host.
 const SILENCE_PER_CHECK_MS: u64 = 1_000;
+/// The silence after which an attempt of this turn counts as delayed, in milliseconds. Its host may be frozen.
+const FROZEN_SILENCE_MS: u32 = 3_000;
 
 #[derive(Debug)]
 struct Attempt {
     retry: Option<RetryPolicy>,
     save_at: Tick,
+    frozen_at: Tick,
     /// When the attempt times out, or, once it is stopped, when its report is overdue.
     deadline: Tick,
     /// Set once the attempt is stopped.
@@ -71,16 +74,24 @@ impl Attempts {
     pub(super) fn start(&mut self, pending: &Pending, retry: Option<RetryPolicy>, now: Tick) {
         let deadline = now.plus_millis(pending.timeout_ms);
         let save_at = now.plus_millis(SAVE_AFTER_MS);
-        let attempt =
-            Attempt { retry, save_at, deadline, grace_ms: None, watch: None, is_detachable: false };
+        let attempt = Attempt {
+            retry,
+            save_at,
+            frozen_at: now.plus_millis(FROZEN_SILENCE_MS.into()),
+            deadline,
+            grace_ms: None,
+            watch: None,
+            is_detachable: false,
+        };
         self.own.insert(pending.name.clone(), Box::new(attempt));
     }
 
     /// Notes that the host still has an attempt. For an attempt of this turn, returns whether it is stopped.
-    pub(super) fn on_update(&mut self, name: &str) -> Option<bool> {
+    pub(super) fn on_update(&mut self, name: &str, now: Tick) -> Option<bool> {
         self.detached.remove(name);
         let attempt = self.own.get_mut(name)?;
         attempt.is_detachable = true;
+        attempt.frozen_at = now.plus_millis(FROZEN_SILENCE_MS.into());
         Some(attempt.grace_ms.is_some())
     }
 
@@ -160,6 +171,14 @@ impl Attempts {
             if attempt.save_at <= cx.now.tick {
                 attempt.save_at = Tick::NEVER;
                 cx.changes.must_save = true;
+            }
+            if attempt.frozen_at <= cx.now.tick {
+                attempt.frozen_at = Tick::NEVER;
+                // A host of release 0.2.0 sends no updates.
+                let silent = state.waiting.0.iter_mut().find(|it| it.name == *name);
+                if let Some(pending) = silent.filter(|it| it.execution > 0) {
+                    pending.delay.stall(cx.now.wall - i64::from(FROZEN_SILENCE_MS));
+                }
             }
             if attempt.deadline <= cx.now.tick {
                 overdue.extend(attempt.grace_ms.map(|_| name.clone()));

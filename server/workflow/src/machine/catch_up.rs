@@ -91,11 +91,6 @@ impl CatchUp {
         matches!(self.phase, Phase::Before(_))
     }
 
-    /// Returns the latest past deadline that has been admitted, or 0.
-    pub(super) fn deadline(&self) -> i64 {
-        self.present.deadline
-    }
-
     /// Returns true if the operation must not begin yet.
     pub(super) fn holds(
         &self,

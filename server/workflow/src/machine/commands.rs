@@ -30,6 +30,9 @@ pub(super) fn apply(
         {
             conditional_notices::apply(cx, state, history, (warning, notice.message));
         }
+        Some(Request::Notice(notice)) if notice.reason == "RESULT_NOT_STORED" => {
+            lifecycle::warn_parents_of_result(cx, state, notice.message);
+        }
         Some(Request::Notice(notice)) => return foreign::on_notice(cx, state, notice),
         Some(Request::Pause(is_paused)) => {
             if let Some(at) = state.waiting.position(&name) {

@@ -63,8 +63,9 @@ impl Delivery {
     ) -> Next {
         let receiver = waits::next_receiver(&mut state.waiting, &history.signals);
         let receiver = receiver.filter(|_| !self.has_returned);
-        self.catch_up.observe(state, history, requests);
         let pacing = &self.pacing;
+        let woken = usize::from(pacing.has_woken_rival(history));
+        self.catch_up.observe(state, history, requests + woken);
         let awaits_decision = history.peek().is_some_and(|(_, it)| tentative.stops(&it.name));
         let is_held = awaits_decision
             || !self.has_returned
@@ -115,7 +116,7 @@ impl Delivery {
     ) -> bool {
         let Some((_, outcome)) = history.peek() else { return false };
         self.catch_up.on_woken(history, outcome);
-        self.lag.on_woken(cx, state, history, (outcome, self.catch_up.deadline()));
+        self.lag.on_woken(cx, state, history, outcome);
         self.pacing.release(cx, history, host)
     }
 

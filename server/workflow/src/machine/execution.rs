@@ -57,7 +57,7 @@ pub(super) struct Execution {
     pub(super) status: CustomStatus,
     /// The number of operations that have ended during this execution.
     new_outcomes: u32,
-    delivery: Delivery,
+    pub(super) delivery: Delivery,
     request_order: RequestOrder,
     deferred: Deferred,
     tentative: Tentative,
@@ -318,6 +318,7 @@ impl Execution {
                 Err(blocked) => return self.block(blocked),
             };
         self.delivery.catch_up.on_begun(cx, &self.history, &pending);
+        self.delivery.lag.on_begun(cx, state, &self.history, &asked.request, &mut pending);
         asked.warn_if_added(cx, state);
         asked.origin.record(&self.history, &mut pending);
         // Before a forced retry, the function may have removed the step's partial work.
@@ -347,6 +348,7 @@ impl Execution {
         if self.tentative.is_empty() || !self.is_past_journal(state) || self.end.is_some() {
             return false;
         }
+        self.delivery.lag.on_stop(cx, state, &self.history, |name| self.tentative.stops(name));
         let answered = self.tentative.confirm(cx, state, &self.history);
         catch_up::place_stops(cx, &self.history);
         self.sync(cx, state);

@@ -30,10 +30,14 @@ pub(super) struct History {
     pub(super) signals: Signals,
     /// The ids of the children that a retry continues, by the name of their operation.
     pub(super) retried_children: BTreeMap<String, String>,
+    /// The latest recorded failure of each operation in progress.
+    pub(super) failed_attempts: BTreeMap<String, Entry>,
     /// The number of retries of the run.
     pub(super) retries: u32,
     /// When the run was last started, retried or forked, or would have been without an outage.
     pub(super) resumed_at: i64,
+    /// When an earlier execution last began an operation.
+    pub(super) acted_at: i64,
     pub(super) checkpoints: Checkpoints,
     pub(super) order: Order,
     pub(super) undo: UndoStack,
@@ -66,6 +70,7 @@ impl History {
             {
                 history.sent.insert(entry.name.clone(), argument.clone());
             }
+            history.acted_at = history.acted_at.max(entry.since);
             history.systems.extend(entry.system.clone().map(|it| (entry.name.clone(), it)));
             match voided.contains(&history.len) {
                 true => history.skip(&entry),
@@ -96,7 +101,7 @@ impl History {
         let rank = Rank::of(number, &entry);
         self.len += 1;
         if matches!(entry.event, Event::Started | Event::Retried | Event::Forked) {
-            self.resumed_at = entry.at.saturating_sub(entry.late_ms);
+            self.resumed_at = entry.at.saturating_sub(entry.delay_ms);
         }
         match entry.event {
             Event::Started => {
@@ -104,7 +109,11 @@ impl History {
                 self.metadata = entry.metadata;
             }
             Event::Signal => self.signals.add(number, entry),
-            Event::Sent | Event::AttemptFailed => _ = self.signals.on_operation(&entry),
+            Event::Sent => _ = self.signals.on_operation(&entry),
+            Event::AttemptFailed => {
+                self.signals.on_operation(&entry);
+                self.failed_attempts.insert(entry.name.clone(), entry);
+            }
             Event::Ended => self.on_ended(number, entry),
             Event::EndedLate => self.undo.on_ended_late(number, entry),
             Event::Stopped => self.on_stopped(&entry, rank),
@@ -127,9 +136,9 @@ impl History {
         let rank = reserved.unwrap_or_else(|| Rank::of(number, &entry));
         let arrived_at =
             entry.has_received_signal().then(|| self.signals.arrived_at(&entry.target));
-        let occurred_at = arrived_at.flatten().unwrap_or(entry.at.saturating_sub(entry.late_ms));
         let arrival = self.signals.on_operation(&entry);
         let is_race = entry.kind == Some(Kind::Race);
+        self.failed_attempts.remove(&entry.name);
         self.undo.on_ended(&entry);
         self.errors.on_ended(number, &entry);
         if is_race {
@@ -146,7 +155,7 @@ impl History {
         let is_placed = arrival.is_none() && entry.before > 0;
         let takes_no_time = is_race || entry.abandoned || is_placed;
         known.occurred = if takes_no_time { 0 } else { arrival.unwrap_or(number) };
-        known.occurred_at = if takes_no_time { 0 } else { occurred_at };
+        known.arrived_at = arrived_at.flatten();
         let is_grant = known.kind == Kind::Limit && entry.error.is_none();
         if arrival.is_some() || is_placed || !known.is_required && !is_grant {
             self.order.fix(rank);
@@ -172,7 +181,6 @@ impl History {
             outcome.before = stop.before;
             known.ended = Some(rank);
             known.occurred = 0;
-            known.occurred_at = 0;
             self.order.replace(&stop.name, ended, rank);
         }
     }

@@ -35,8 +35,8 @@ pub(super) struct Known {
     /// The operation's place in a race: its last entry, or the arrival of the signal that it has received. It is 0 for
     /// the entries that an inner race adds when it is decided, and for an operation that precedes missed events.
     pub(super) occurred: u64,
-    /// The time of that place, or 0. For a wait, it is the signal's arrival or the due time.
-    pub(super) occurred_at: i64,
+    /// When the signal arrived that the operation has received.
+    pub(super) arrived_at: Option<i64>,
     /// The entry with which it ended, until it is released.
     pub(super) outcome: Option<Box<Entry>>,
     /// The index of the request that waits for the operation.
@@ -68,7 +68,7 @@ impl Known {
             ended: None,
             ended_at: 0,
             occurred: 0,
-            occurred_at: 0,
+            arrived_at: None,
             outcome: None,
             waiter: None,
         }

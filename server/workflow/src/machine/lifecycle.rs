@@ -3,7 +3,7 @@
 use callboard_types::{CallError, ErrorKind, limits};
 
 use super::{
-    errors::has_effect, operations::Outcome, permits, request::check_signal_name, retry,
+    errors::has_effect, lag, operations::Outcome, permits, request::check_signal_name, retry,
     returned_permits::ReturnedPermit, setbacks::has_deployed, signals::count_unread,
 };
 use crate::{
@@ -77,6 +77,7 @@ fn note_entries(cx: &Context<'_>, state: &mut RunState) {
 /// Updates the parts of the state that depend on the operations.
 pub(super) fn summarise(cx: &mut Context<'_>, state: &mut RunState) {
     state.failing = state.waiting.iter().any(Pending::is_failing);
+    lag::update_parents(cx, state);
     state.returned_permits.release_unused(cx, (&state.token, &state.waiting), &state.stragglers);
     state.stragglers.prune(&state.token, &state.waiting, !state.returned_permits.is_empty());
     let has_compensated = state.compensated && state.failed_from.is_some();
@@ -99,6 +100,17 @@ pub(super) fn warn(cx: &mut Context<'_>, state: &mut RunState, reason: &str, mes
         cx.changes.warnings.push(format!("{reason}: {message}"));
         cx.changes.must_save = true;
         state.warnings.push(Warning { reason: reason.to_owned(), message });
+    }
+}
+
+/// Any other caller expects plain JSON, so a run without a parent needs no warning.
+pub(super) fn warn_parents_of_result(cx: &mut Context<'_>, state: &RunState, text: String) {
+    if cx.has_old_nodes {
+        return;
+    }
+    let message = Message::Warning("FIELD_NOT_STORED".into(), shortened(text, NOTICE_BYTES_MAX));
+    for parent in &state.parents {
+        cx.send(parent.actor.clone(), &message);
     }
 }
 
@@ -131,7 +143,7 @@ pub(super) fn on_timer(cx: &mut Context<'_>, state: &mut RunState) {
     end_due_waits(cx, state);
 }
 
-/// Ends the waits that are due. A signal or a step's result must not overtake a timer that is only late.
+/// Ends the waits that are due. A signal or an outcome must not overtake a timer that is only late.
 pub(super) fn end_due_waits(cx: &mut Context<'_>, state: &mut RunState) {
     if state.waiting.on_due(cx) {
         wake(cx, state);
@@ -233,6 +245,7 @@ pub(super) fn is_termination(entry: &Entry) -> bool {
 pub(super) fn cancel(cx: &mut Context<'_>, state: &mut RunState, entry: Entry) {
     if state.error.is_none() {
         end_due_waits(cx, state);
+        lag::on_cancel(cx, state);
         state.cancelled = true;
         state.error.clone_from(&entry.error);
         cx.record(entry);

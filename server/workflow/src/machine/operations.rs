@@ -6,7 +6,7 @@ use callboard_types::{ErrorKind, host_settings::RetryPolicy, limits};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    context::{Context, Count},
+    context::{Context, Count, Now},
     journal::{Entry, Event, Kind},
     message::{Message, Outgoing, PermitRequest, Waiter},
     pending::{Disconnect, Pending, Phase, Stop},
@@ -66,6 +66,7 @@ impl Operations {
     pub(crate) fn end(&mut self, cx: &mut Context<'_>, at: usize, outcome: Outcome) {
         let mut pending = self.0.remove(at);
         let mut entry = pending.entry(Event::Ended);
+        entry.delay_ms = pending.delay.total_ms(cx.now.wall);
         release_permit(cx, &mut pending);
         if pending.group > 0 && pending.stop.is_none() {
             self.overtake(&pending);
@@ -166,17 +167,29 @@ impl Operations {
         for at in (0..self.0.len()).rev() {
             let pending = &mut self.0[at];
             pending.is_paused = false;
+            // The called actor may have been on the same host.
+            if pending.kind == Kind::Call && disconnect == Some(Disconnect::Crashed) {
+                pending.delay.stall(pending.since);
+            }
             if pending.state != Phase::Running {
                 continue;
             }
             if pending.execution == 0 {
                 self.lose_attempt(cx, at, disconnect == Some(Disconnect::Crashed));
             } else if pending.execution == execution {
+                if disconnect.is_some() {
+                    pending.stall(cx.now);
+                }
                 pending.disconnect = disconnect;
                 pending.is_host_draining = cx.is_draining && !cx.is_leaving;
                 cx.changes.must_save = true;
             }
         }
+    }
+
+    /// Notes that the running attempts may have been lost while the run had no owner.
+    pub(crate) fn on_loaded(&mut self, now: Now) {
+        self.0.iter_mut().filter(|it| it.state == Phase::Running).for_each(|it| it.stall(now));
     }
 
     /// Ends an attempt that has no outcome. It `counts` if the step may have caused that. A rolling restart must not use up
@@ -185,6 +198,7 @@ impl Operations {
         let pending = &mut self.0[at];
         cx.changes.must_save = true;
         release_permit(cx, pending);
+        pending.stall(cx.now);
         pending.state = Phase::Interrupted;
         pending.due_at = None;
         pending.uncounted = UNCOUNTED_MAX.min(pending.uncounted + u32::from(!counts));
@@ -231,6 +245,10 @@ impl Operations {
             if pending.state == Phase::Retrying {
                 pending.state = Phase::Ready;
                 pending.due_at = None;
+                // After a timeout, the next attempt can wait for the previous one.
+                if !pending.last_error.starts_with(ErrorKind::StepTimedOut.reason()) {
+                    pending.delay.stall(due);
+                }
             } else if pending.kind == Kind::Call {
                 let text = match pending.due_at {
                     Some(_) => "the run was exported during the call, which may have been applied",

@@ -81,6 +81,18 @@ impl Pacing {
         history.is_replayed() && history.peek().is_some_and(|(_, next)| is_failure(next))
     }
 
+    /// Returns true if the branch that was woken last may compete with the next outcome, which is a timer's or is late.
+    pub(super) fn has_woken_rival(&self, history: &History) -> bool {
+        history.peek().is_some_and(|(_, next)| {
+            let is_timer = next.kind.is_some_and(Kind::is_wait)
+                && !next.has_received_signal()
+                && !is_stopped_wait(next);
+            next.since < self.ended_at
+                && next.at > history.acted_at
+                && (is_timer || next.delay_ms > 0)
+        })
+    }
+
     /// Returns true if the loser of a race may be about to request its clean-up.
     pub(super) fn follows_loser(&self) -> bool {
         self.loser_woken_at.is_some()

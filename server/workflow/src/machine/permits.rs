@@ -44,6 +44,25 @@ pub(super) fn decline_unused(cx: &mut Context<'_>, state: &mut RunState) {
     }
 }
 
+/// Returns true if the operation cannot use a new permit of a rate now. Such permits would pile up, and be used all at once.
+pub(super) fn must_forfeit(cx: &Context<'_>, pending: &Pending) -> bool {
+    let has_rate = pending.limit.is_some_and(|(_, rate, _)| rate > 0);
+    // A replay cannot request the permit of a limit again before it has passed that limit.
+    let can_repeat = pending.kind == Kind::Step || pending.ordered && !pending.in_replay;
+    cx.lacks_hosts && !cx.has_old_nodes && has_rate && can_repeat && pending.state == Phase::Queued
+}
+
+/// Lets the next execution request another permit. Declining this one would empty the limit's whole queue.
+pub(super) fn forfeit(cx: &mut Context<'_>, pending: &mut Pending) {
+    let ticket = std::mem::take(&mut pending.ticket);
+    if let Some(limiter) = pending.peer.take() {
+        cx.send(limiter, &Message::Release(ticket));
+    }
+    pending.state = Phase::Ready;
+    pending.due_at = None;
+    pending.delay.stall(cx.now.wall);
+}
+
 /// Returns the oldest limit for which the function waits, and behind which it may yet request stored operations.
 pub(super) fn awaited_in_replay<'a>(state: &'a RunState, history: &History) -> Option<&'a Pending> {
     let mut limits = state.waiting.iter().filter(|it| it.kind == Kind::Limit);

@@ -3,7 +3,8 @@
 use callboard_types::{CallError, ErrorKind, limits};
 
 use super::{
-    lifecycle::{check_input, on_timer, reply_to_parent, wake},
+    lag,
+    lifecycle::{check_input, end_due_waits, on_timer, reply_to_parent, wake, warn},
     operations::Outcome,
     permits,
     retry::retry_child,
@@ -12,7 +13,7 @@ use crate::{
     context::Context,
     journal::Kind,
     message::{Message, Waiter},
-    pending::Phase,
+    pending::{Pending, Phase},
     state::RunState,
 };
 
@@ -21,6 +22,12 @@ pub(super) fn on_message(
     state: &mut RunState,
     message: Message,
 ) -> Result<(), CallError> {
+    // The deadline of a call does not count here, because its reply is worth more.
+    let is_due = |it: &Pending| it.kind.is_wait() && it.due_at.is_some_and(|at| at <= cx.now.wall);
+    if matches!(message, Message::Reply(..) | Message::Grant(_)) && state.waiting.iter().any(is_due)
+    {
+        end_due_waits(cx, state);
+    }
     match message {
         Message::Wake => on_timer(cx, state),
         Message::Reply(ticket, reply) => {
@@ -29,9 +36,12 @@ pub(super) fn on_message(
                 wake(cx, state);
             }
         }
+        Message::Delayed(ticket, delay_ms) => lag::on_delayed_child(cx, state, &ticket, delay_ms),
+        Message::Warning(reason, text) => warn(cx, state, &reason, text),
         Message::Grant(permit) => on_grant(cx, state, permit),
         Message::StartChild(parent, input) => {
             check_input(cx, state, &input)?;
+            warn_of_reuse(cx, state, &parent);
             add_parent(cx, state, parent)?;
         }
         // The child may have failed again before the message is delivered a second time.
@@ -62,18 +72,33 @@ fn on_grant(cx: &mut Context<'_>, state: &mut RunState, permit: Waiter) {
         return;
     };
     let pending = &mut state.waiting.0[at];
-    if pending.kind == Kind::Limit {
+    if permits::must_forfeit(cx, pending) {
+        permits::forfeit(cx, pending);
+    } else if pending.kind == Kind::Limit {
         state.permit_tickets.insert(pending.name.clone(), permit.ticket.clone());
         state.permits.push(permit);
         state.waiting.end(cx, at, Outcome::Empty);
     } else if pending.state == Phase::Queued {
         pending.state = Phase::Ready;
         pending.due_at = None;
+        pending.delay.stall(cx.now.wall);
     }
     if state.blocked.is_some() && !state.active {
         permits::decline_unused(cx, state);
     }
     wake(cx, state);
+}
+
+/// A parent that chooses the id of a finished run may expect it to run again.
+fn warn_of_reuse(cx: &mut Context<'_>, state: &RunState, parent: &Waiter) {
+    if state.status.is_finished() && !state.parents.contains(parent) && !cx.has_old_nodes {
+        let [_, workflow, id] = cx.actor;
+        let text = format!(
+            "the child {workflow}/{id} had already finished, so it has not run again, and has returned its stored outcome. \
+             For a new run, use another id, or let the node choose one"
+        );
+        cx.send(parent.actor.clone(), &Message::Warning("CHILD_REUSED".into(), text));
+    }
 }
 
 fn add_parent(cx: &mut Context<'_>, state: &mut RunState, parent: Waiter) -> Result<(), CallError> {

@@ -7,6 +7,7 @@ use callboard_proto::{
 use callboard_types::{ErrorKind, host_settings::RetryPolicy};
 
 use super::{
+    history::History,
     lifecycle::warn,
     operations::{Operations, Outcome},
     request::retry_policy,
@@ -187,13 +188,23 @@ fn next_pause(pending: &Pending, policy: &RetryPolicy) -> Option<u64> {
 }
 
 /// Returns the error of a step that has waited for an attempt which the deployed code no longer allows.
-pub(super) fn exhausted(pending: &Pending, step: &StepOperation) -> Option<Failure> {
+pub(super) fn exhausted(
+    history: &History,
+    pending: &Pending,
+    step: &StepOperation,
+) -> Option<Failure> {
     let (reason, message) = pending.last_error.split_once(": ")?;
     let may_continue = step.started
         || pending.is_compensation()
         || next_pause(pending, &retry_policy(step.retry.as_ref())).is_some();
-    (!may_continue).then(|| {
+    if may_continue {
+        return None;
+    }
+    // The journal has the whole error, with its class, only for the first attempts.
+    let last =
+        history.failed_attempts.get(&pending.name).filter(|it| it.attempts == pending.attempts);
+    Some(last.and_then(|it| it.error.as_deref().cloned()).unwrap_or_else(|| {
         let text = format!("{message}. A deploy has since lowered the step's number of attempts");
         Failure { reason: reason.to_owned(), ..Failure::new(ErrorKind::OutcomeUnknown, text) }
-    })
+    }))
 }

@@ -27,6 +27,8 @@ use crate::{
 pub const ENDS_STREAM_ENTRY: &str = "callboard-ends-stream";
 /// The metadata entry with the seed of a run that this one starts.
 pub const SEED_ENTRY: &str = "callboard-run-seed";
+/// The metadata entry with the milliseconds by which an outage has delayed the start of a run.
+pub(super) const DELAY_ENTRY: &str = "callboard-run-delay";
 /// The metadata entry with which a host marks a call whose effect a retry of the run reverses.
 const REPEATABLE_ENTRY: &str = "workflow-repeatable";
 /// The entries of a run's metadata that its calls and children inherit.
@@ -139,6 +141,9 @@ pub(super) fn send(
         || matches!(call.action.as_str(), START | START_NEW | SIGNAL_WITH_START)
     {
         metadata.insert(SEED_ENTRY.into(), seed);
+        if pending.delay.start_ms > 0 && !cx.has_old_nodes {
+            metadata.insert(DELAY_ENTRY.into(), pending.delay.start_ms.to_string());
+        }
     }
     let ends_stream = metadata.remove(ENDS_STREAM_ENTRY).is_some();
     pending.repeatable =

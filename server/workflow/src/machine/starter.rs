@@ -18,6 +18,7 @@ use super::{
 };
 use crate::{
     context::Context,
+    delay::Delay,
     journal::Kind,
     pending::{Disconnect, Pending, Phase},
     state::RunState,
@@ -91,7 +92,7 @@ impl Starter {
             Request::Step(step) if pending.state == Phase::Interrupted => {
                 return fail_interrupted(cx, &mut state.waiting, at, step);
             }
-            Request::Step(step) if let Some(error) = reports::exhausted(pending, step) => {
+            Request::Step(step) if let Some(error) = reports::exhausted(history, pending, step) => {
                 return state.waiting.end(cx, at, Outcome::Uncertain(error));
             }
             Request::Step(StepOperation { limit: Some(limit), .. }) | Request::Permit(limit)
@@ -169,6 +170,7 @@ fn count_attempt(
     let attempts_max = step.retry.as_ref().map_or(0, |it| it.attempts_max);
     pending.state = Phase::Running;
     pending.attempts += 1;
+    pending.delay.resume(cx.now.wall);
     pending.single_attempt = attempts_max == 1;
     pending.execution = if step.sends_updates { execution } else { 0 };
     pending.is_remote = step.is_remote && step.sends_updates;
@@ -203,6 +205,10 @@ fn take_over(
         (Some(mut update), _) => {
             pending.nonce.clear();
             pending.execution = update.execution;
+            // The attempt has not begun late, but its report may have waited for a node.
+            if update.report.is_none() {
+                pending.delay = Delay::default();
+            }
             // A refused checkpoint leaves a warning.
             let _ = store_checkpoint(cx, state, at, &mut update);
             if let Some(report) = update.report {

@@ -103,9 +103,12 @@ pub(super) fn apply(
     let answer = if state.stragglers.contains(&update) {
         on_straggler(cx, state, latest, update)
     } else if let Some(at) = latest.filter(|at| state.waiting.0[*at].state == Phase::Running) {
-        match execution.and_then(|it| it.starter.attempts.on_update(&update.name)) {
+        match execution.and_then(|it| it.starter.attempts.on_update(&update.name, cx.now.tick)) {
             // The report follows in the turn.
-            Some(is_stopped) => result(is_stopped, false),
+            Some(is_stopped) => {
+                state.waiting.0[at].delay.resume(cx.now.wall);
+                result(is_stopped, false)
+            }
             None => on_detached(cx, state, at, update),
         }
     } else if is_current
@@ -175,7 +178,12 @@ fn on_detached(
     update: StepUpdate,
 ) -> StepUpdateResult {
     let pending = &mut state.waiting.0[at];
-    cx.changes.must_save |= pending.disconnect.take().is_some();
+    let had_disconnected = pending.disconnect.take().is_some();
+    cx.changes.must_save |= had_disconnected;
+    // If the first update for a new owner has a report, that may have waited for the whole outage.
+    if update.report.as_ref().is_none_or(|it| had_disconnected && it.outcome.is_some()) {
+        pending.delay.on_update();
+    }
     if pending.stop.is_some() {
         // The host learns of the stop from this update, so the grace period begins now.
         pending.timeout_at = pending.timeout_at.min(cx.now.real() + i64::from(CANCEL_GRACE_MS));

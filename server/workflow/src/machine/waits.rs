@@ -4,6 +4,7 @@ use callboard_proto::host::v1::SignalOperation;
 
 use super::{
     history::History,
+    lag,
     lifecycle::warn,
     operations::{Operations, Outcome},
     signals::Signals,
@@ -68,6 +69,7 @@ pub(super) fn check_overlap(
 impl Receiver {
     /// Ends the wait with its signal, ahead of the outcomes that the function has not received.
     pub(super) fn receive(self, cx: &mut Context<'_>, state: &mut RunState, history: &History) {
+        lag::on_signal(cx, state, history, self.at);
         let signal = history.signals.peek(&state.waiting.0[self.at].target);
         let (value, by) = signal.expect("a receiver has a signal");
         let before = history.order.first_unreleased().map_or(0, |rank| rank.0);

@@ -2,8 +2,8 @@
 
 use callboard_proto::{
     host::v1::{
-        StepOperation, StepReport, StepUpdate, StepUpdateResult, WorkflowFinish, workflow_finish,
-        workflow_request::Request, workflow_response::Response,
+        SleepOperation, StepOperation, StepReport, StepUpdate, StepUpdateResult, WorkflowFinish,
+        workflow_finish, workflow_request::Request, workflow_response::Response,
     },
     types::v1::{CallError, Retry, RetryPolicy},
 };
@@ -291,4 +291,18 @@ fn the_disconnect_of_an_endpoint_counts_as_a_crash() {
     let error = CallError { retry: Retry::Safe.into(), metadata, ..CallError::default() };
     flow.apply(|run, cx| run.on_result(cx, Err(error), String::new()));
     assert_eq!(serde_json::json!(flow.run.state())["crashes"], 2);
+}
+
+#[test]
+fn the_result_of_a_detached_attempt_does_not_overtake_a_due_timer() {
+    let timer = || Request::Sleep(SleepOperation { duration_ms: 100, ..Default::default() });
+    let mut flow = Fixture::start();
+    flow.request("late", timer());
+    flow.request("a", step(1, 0));
+    let mut flow = flow.after_crash();
+    flow.request("late", timer());
+    flow.request("a", step(1, 0));
+    assert_eq!(flow.wait(800), []);
+    let (_, responses) = update(&mut flow, Some("done"));
+    assert_eq!(responses.iter().map(|it| it.0.as_str()).collect::<Vec<_>>(), ["late", "a"]);
 }

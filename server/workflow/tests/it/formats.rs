@@ -6,7 +6,7 @@ use callboard_proto::{
     },
     types::v1::{ActorId, Payload},
 };
-use callboard_workflow::{Entry, Limiter, RunState, Value};
+use callboard_workflow::{Entry, Limiter, Message, RunState, Value};
 
 use crate::fixture::{Fixture, signal, step, value};
 
@@ -47,7 +47,8 @@ fn every_field_of_format_2_is_kept() {
     "waiting":[{"name":"a","kind":"step","state":"running","since":6,"number":1,"outlasted":true,"hasSignal":true,
     "superseded":true,"nonce":"n","inReplay":true,"isHostDraining":true,"isRemote":true,"repeatable":true,
     "execution":2,"timeoutAt":9,"timeoutMs":3,"disconnect":"crashed","checkpoint":{"json":7},"checkpointAt":8,
-    "invalidResult":"large","arguments":"#1f","ordered":true,"afterError":2,"precedesError":true,"follows":"z"}],
+    "invalidResult":"large","arguments":"#1f","ordered":true,"afterError":2,"precedesError":true,"follows":"z",
+    "delay":{"startMs":1,"lostMs":2,"stalledSince":6}}],"isBehind":true,
     "blocked":{"reason":"HOST_FAILED","message":"m","since":7,"builds":[3]},"unread":{"go":1},"permitTickets":{"slot":"t-1"},
     "stragglers":[{"name":"b","token":"t","execution":1,"attempt":1,"since":6,"undo":true,"undoAt":8,"lostAt":9,"until":10,
     "isRemote":true,"permit":null}],"returnedPermits":[{"permit":{"actor":{"system":"default","type":"Flow","key":"$limit/k"},"ticket":"t-2"},
@@ -58,10 +59,19 @@ fn every_field_of_format_2_is_kept() {
     "failed":{"repeats":["a"],"moreRepeats":1},"stopped":{"repeats":[],"moreRepeats":0},"handler":"refund"}}"##;
     let entry = r##"{"event":"endedLate","at":6,"name":"a","arguments":"#1f","key":"k","system":"","refused":true,"before":2,
     "ordered":true,"afterError":1,"precedesError":true,"lateMs":1,"shielded":true,"follows":"z","checkpoint":{"json":7},
-    "error":{"code":9,"reason":"NO","message":"m","class":"Declined"}}"##;
+    "delayMs":3,"error":{"code":9,"reason":"NO","message":"m","class":"Declined"}}"##;
     let json = |text| serde_json::from_str::<serde_json::Value>(text).unwrap();
     assert_eq!(serde_json::json!(serde_json::from_str::<RunState>(state).unwrap()), json(state));
     assert_eq!(serde_json::json!(serde_json::from_str::<Entry>(entry).unwrap()), json(entry));
+    let message = r#"{"delayed":["t-2-0",3]}"#;
+    assert_eq!(
+        serde_json::from_str::<Message>(message).unwrap(),
+        Message::Delayed("t-2-0".into(), 3)
+    );
+    assert_eq!(
+        serde_json::from_str::<Message>(r#"{"warning":["R","m"]}"#).unwrap(),
+        Message::Warning("R".into(), "m".into())
+    );
 }
 
 #[test]

@@ -66,6 +66,7 @@ pub(super) fn context<'a>(env: Env<'a>, actor: &WorkflowActor) -> Context<'a> {
         is_proxied: host.is_some_and(|host| host.info.is_proxy()),
         is_crowded: host.is_some_and(|host| host.in_flight() * 4 >= host.credits() * 3),
         has_other_hosts: env.other_hosts,
+        lacks_hosts: !env.hosted,
         changes: Changes::default(),
     }
 }
@@ -92,7 +93,8 @@ impl Activation {
         let Some(actor) = self.built_in.workflow_mut() else { return };
         let log = self.state.log_positions();
         actor.load(env.key, self.state.blob(), log.end - log.start);
-        actor.run_mut().into_iter().for_each(|run| run.await_hosts(env.claimed_at));
+        let now = context(env, actor).now;
+        actor.run_mut().into_iter().for_each(|run| run.await_hosts(env.claimed_at, now));
         self.step_workflow(env, fx, |_, _| ());
     }
 
