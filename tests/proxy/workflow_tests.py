@@ -278,6 +278,16 @@ def test_a_body_that_outlives_its_connection_is_reported_again(node, execution):
     assert warnings(node) == ["RESULT_AFTER_ABORT"]
 
 
+def test_the_result_of_an_overdue_body_can_overtake_its_report(node, execution):
+    turn = execution[0].get(timeout=TIMEOUT)
+    step = {"timeout_ms": 200, "retry": {"attempts_max": 2}}
+    ask(turn, 0, name="s", step=step)
+    assert ask(turn, 1, name="s", watch={})["stop_within_ms"] == 0
+    assert callback(turn, "attempt", name="s", number=1, report={"value": 7})[0] == 200
+    assert ask(turn, 2, name="s", report={"running": True})["value"] == 7
+    assert warnings(node) == ["RESULT_AFTER_TIMEOUT"]
+
+
 @pytest.mark.parametrize("execution", [["--discovery-interval", "100ms"]], indirect=True)
 def test_a_lost_attempt_is_reported_after_a_new_manifest(node, endpoint, execution):
     turns, results = execution

@@ -72,6 +72,8 @@ enum Phase {
     Started,
     /// The request with this index waits for a stop.
     Watched(u32),
+    /// The node has answered that request.
+    Stopped,
     Reported,
     Lost,
 }
@@ -153,6 +155,13 @@ impl Attempts {
         }
     }
 
+    pub(super) fn on_stop(&self, name: &str) {
+        if let Some(attempt) = self.0.borrow().unreported.get(name) {
+            attempt.phase.send_replace(Phase::Stopped);
+            attempt.raw.stop();
+        }
+    }
+
     pub(super) fn on_report(&self, name: &str) {
         self.0.send_modify(|state| {
             if let Some(attempt) = state.unreported.remove(name) {
@@ -195,8 +204,10 @@ impl Attempts {
             attempt.raw.set_checkpoint(checkpoint.into()).map_err(|it| it.message().to_owned())?;
         }
         if let Some(report) = update.report {
-            // The endpoint can notice the end of the turn's connection first.
-            let after_abort = attempt.is_resumed || *attempt.phase.borrow() != Phase::Reported;
+            // This can overtake the report `running`. Without a stop, the endpoint has noticed a closed connection first.
+            let is_expected =
+                attempt.raw.is_stopped() || *attempt.phase.borrow() == Phase::Reported;
+            let after_abort = attempt.is_resumed || !is_expected;
             attempt.raw.end(proto::StepReport { after_abort, ..report.try_into()? });
         }
         Ok(true)

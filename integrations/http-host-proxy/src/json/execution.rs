@@ -242,7 +242,6 @@ impl Execution {
         if let Some(attempt) = sent.reported.remove(&response.index) {
             attempt.forget();
         }
-        let mut stopped = None;
         match (sent.steps.remove(&response.index), &response.response) {
             (Some(name), Some(Response::Attempt(order))) => {
                 let attempt = exchange.handle.begin_attempt(
@@ -252,14 +251,10 @@ impl Execution {
                 );
                 self.attempts.begin(name, order.number, attempt, self.requests.clone());
             }
-            (Some(name), Some(Response::StopWithinMs(_))) => stopped = self.attempts.get(&name),
+            (Some(name), Some(Response::StopWithinMs(_))) => self.attempts.on_stop(&name),
             _ => {}
         }
         self.requests.respond(response);
-        // Stopping first could answer the watch with another time than the node's.
-        if let Some(attempt) = stopped {
-            attempt.stop();
-        }
     }
 }
 
