@@ -11,7 +11,7 @@ import pytest
 
 from callboard import session
 from loop import LOOP
-from real_node import real_node
+from real_node import binary, real_node
 
 #: The limit includes time that a test skips on the loop's clock.
 SECONDS_MAX = 300
@@ -21,6 +21,12 @@ SECONDS_MAX = 300
 def long_handshake_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
     """Relaxes the handshake timeout, because a scripted node responds only when the test does."""
     monkeypatch.setattr(session, "HANDSHAKE_SECONDS", SECONDS_MAX)
+
+
+@pytest.fixture
+def node_binary(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Lets `TestNode` find the CLI."""
+    monkeypatch.setenv("CALLBOARD", str(binary()))
 
 
 @pytest.fixture(scope="session")

@@ -10,7 +10,7 @@ import subprocess
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from pathlib import Path
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from callboard import Client, Host
 from callboard.host import Servable
@@ -71,3 +71,8 @@ async def until(ask: Callable[[], Awaitable[T]], wanted: Callable[[T], bool]) ->
         if wanted(answer):
             return answer
         await asyncio.sleep(POLL)
+
+
+async def warnings_of(run: Any) -> str:
+    warnings = (await run.status()).get("warnings", [])
+    return "\n".join(f"{one['reason']}: {one['message']}" for one in warnings)

@@ -14,14 +14,12 @@ import pytest
 
 from callboard import ActorError, CallError, Client, Code, Host, RetryPolicy, Workflow, workflow
 from callboard.testing import TestNode
-from real_node import TIMEOUT, binary, served, until
+from real_node import TIMEOUT, served, until
 
 SHARED_LOCK = asyncio.Lock()
 
 
-@pytest.fixture(autouse=True)
-def node_binary(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("CALLBOARD", str(binary()))
+pytestmark = pytest.mark.usefixtures("node_binary")
 
 
 async def the_sets_of_asyncio_have_the_same_order_in_every_replay() -> None:

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import functools
+from collections import deque
 from contextvars import ContextVar
 from dataclasses import dataclass
 from datetime import datetime, timezone
+from decimal import Decimal
 from typing import Any
 from zoneinfo import ZoneInfo
 
@@ -14,22 +16,24 @@ from pydantic import BaseModel, PrivateAttr
 
 from callboard import ActorError, CallError, Code, RetryPolicy, Workflow, workflow
 from callboard.testing import TestNode
-from real_node import binary
+from real_node import warnings_of
 
-
-@pytest.fixture(autouse=True)
-def node_binary(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("CALLBOARD", str(binary()))
-
-
-async def _warnings(run: Any) -> str:
-    warnings = (await run.status()).get("warnings", [])
-    return "\n".join(f"{one['reason']}: {one['message']}" for one in warnings)
+pytestmark = pytest.mark.usefixtures("node_binary")
 
 
 @dataclass
 class Plan:
     due: datetime
+
+
+@dataclass
+class Window:
+    last: deque[int]
+
+
+@dataclass
+class LatePlan(Plan):
+    days: int = 1
 
 
 class Payment(BaseModel):
@@ -67,6 +71,16 @@ class Basket(BaseModel):
         (Patch, Patch(name="Ada", email=None), ""),
         (Basket, Basket().add(1), "the private attributes of Basket"),
         (Basket, Basket(), ""),
+        (dict, {"done": {7: True}}, "the type int of a dict's keys"),
+        (dict, {"total": Decimal("1.10")}, "the type Decimal, which becomes str"),
+        (dict, {"seen": [(1, 2)]}, "the type tuple, which becomes list"),
+        (dict, {"seen": {1}}, "the type set, which becomes list"),
+        (dict, {"done": {"7": [1.5, None]}}, ""),
+        (dict, Payment(cents=1), ""),
+        (dict[int, set[Decimal]], {7: {Decimal(1)}}, ""),
+        (Window, Window(deque([1], maxlen=2)), "the maxlen of a deque"),
+        (Window, Window(deque([1])), ""),
+        (Window, {"last": [1]}, ""),
     ],
 )
 @pytest.mark.parametrize("restarts", [False, True])
@@ -82,7 +96,34 @@ async def an_input_that_loses_a_detail_is_reported(
     async with TestNode(typed) as node:
         run = typed.ref(node.client, "r")
         await run.run()
-        warnings = await _warnings(run)
+        warnings = await warnings_of(run)
+    assert warnings.startswith("FIELD_NOT_STORED") and loss in warnings if loss else not warnings
+
+
+@pytest.mark.parametrize(
+    ("value", "loss"),
+    [
+        (Plan(datetime(2027, 3, 1, 9, tzinfo=ZoneInfo("Europe/Rome"))), "Europe/Rome"),
+        (LatePlan(datetime(2027, 3, 1, 9, tzinfo=timezone.utc)), "the subclass LatePlan"),
+        (Plan(datetime(2027, 3, 1, 9, tzinfo=timezone.utc)), ""),
+    ],
+)
+async def a_result_that_loses_a_detail_is_reported_to_the_parent(value: Plan, loss: str) -> None:
+    @workflow
+    async def decide(wf: Workflow, _: None) -> Plan:
+        return value
+
+    @workflow
+    async def parent(wf: Workflow, _: None) -> None:
+        await wf.child("child", decide)
+
+    async with TestNode(decide, parent) as node:
+        alone = decide.ref(node.client, "alone")
+        await alone.run()
+        assert not await warnings_of(alone)
+        run = parent.ref(node.client, "r")
+        await run.run()
+        warnings = await warnings_of(run)
     assert warnings.startswith("FIELD_NOT_STORED") and loss in warnings if loss else not warnings
 
 
@@ -169,6 +210,6 @@ async def an_undo_that_reads_a_reassigned_variable_is_reported(body: Any) -> Non
         await run.start()
         await node.settle()
         assert (await run.status())["status"] in ("completed", "failed")
-        warnings = await _warnings(run)
+        warnings = await warnings_of(run)
     expected = "ARGUMENTS_CHANGED: the undo of 'a' reads the variable 'seat'"
     assert not warnings if body is bound_and_late_variables else warnings.startswith(expected)

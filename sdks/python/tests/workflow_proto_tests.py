@@ -35,9 +35,7 @@ async def double(wf: Workflow, number: int) -> int:
     return 2 * number
 
 
-@pytest.fixture(autouse=True)
-def node_binary(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("CALLBOARD", str(binary()))
+pytestmark = pytest.mark.usefixtures("node_binary")
 
 
 async def http(node: TestNode, method: str, path: str, body: object = None) -> Any:

@@ -10,12 +10,9 @@ import pytest
 
 from callboard import CallError, Workflow, workflow
 from callboard.testing import TestNode
-from real_node import binary, served, until
+from real_node import served, until
 
-
-@pytest.fixture(autouse=True)
-def node_binary(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("CALLBOARD", str(binary()))
+pytestmark = pytest.mark.usefixtures("node_binary")
 
 
 async def _first(*branches: Awaitable[Any]) -> None:

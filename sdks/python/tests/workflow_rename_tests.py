@@ -21,17 +21,9 @@ from pydantic import BaseModel, model_validator
 from callboard import CallError, RetryPolicy, Signal, Workflow, errorchanges, workflow
 from callboard.testing import TestNode
 from callboard.workflowdef import WorkflowDef
-from real_node import binary
+from real_node import warnings_of
 
-
-@pytest.fixture(autouse=True)
-def node_binary(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("CALLBOARD", str(binary()))
-
-
-async def _warnings(run: Any) -> str:
-    warnings = (await run.status()).get("warnings", [])
-    return "\n".join(f"{one['reason']}: {one['message']}" for one in warnings)
+pytestmark = pytest.mark.usefixtures("node_binary")
 
 
 @dataclass
@@ -72,7 +64,7 @@ async def a_renamed_optional_key_is_reported(deployed: type) -> None:
         await node.deploy(typed(deployed))
         await run.signal("go")
         await run.result()
-        warnings = await _warnings(run)
+        warnings = await warnings_of(run)
     expected = "FIELD_NOT_RESTORED: a step's result has the field 'charge_id'"
     assert warnings.startswith(expected) if deployed is Draft else not warnings
 
@@ -111,7 +103,7 @@ async def a_result_whose_names_have_moved_is_reported(
         await node.deploy(typed(deployed))
         await run.signal("go")
         await run.result()
-        warnings = await _warnings(run)
+        warnings = await warnings_of(run)
     assert warnings.startswith("VALUE_NOT_RESTORED") if warns else not warnings
 
 
@@ -154,7 +146,7 @@ async def a_renumbered_enum_inside_an_outcome_is_reported(
         await node.deploy(typed(deployed))
         await run.signal("go")
         await run.result()
-        warnings = await _warnings(run)
+        warnings = await warnings_of(run)
     assert "now has 'PLUS'" in warnings if warns else not warnings
 
 
@@ -179,8 +171,8 @@ async def a_renumbered_enum_of_an_input_is_reported_also_in_a_fork(
         for run in runs:
             await run.signal("go")
             await run.result()
-            assert ("with the names PLUS" in await _warnings(run)) == warns
-            assert warns or not await _warnings(run)
+            assert ("with the names PLUS" in await warnings_of(run)) == warns
+            assert warns or not await warnings_of(run)
 
 
 async def a_removed_field_of_a_result_is_reported() -> None:
@@ -199,7 +191,7 @@ async def a_removed_field_of_a_result_is_reported() -> None:
         await node.deploy(typed(make_dataclass("Quote", [("amount", int)])))
         await run.signal("go")
         await run.result()
-        assert "has the field 'currency'" in await _warnings(run)
+        assert "has the field 'currency'" in await warnings_of(run)
 
 
 @dataclass
@@ -229,8 +221,8 @@ async def an_id_that_the_class_of_an_input_generates_is_reported(kind: type) -> 
         runs = [WorkflowDef[Any, None]("flow").ref(node.client, key) for key in "ab"]
         await runs[0].run({})
         await runs[1].run({"id": "sent"})
-        assert (await _warnings(runs[0])).startswith("UNSTABLE_DEFAULT: the field Ticket")
-        assert not await _warnings(runs[1])
+        assert (await warnings_of(runs[0])).startswith("UNSTABLE_DEFAULT: the field Ticket")
+        assert not await warnings_of(runs[1])
 
 
 @pytest.mark.parametrize("deployed", [Charge, Renamed])
@@ -251,7 +243,7 @@ async def a_renamed_field_of_a_checkpoint_is_reported(
         run = WorkflowDef[Any, None]("flow").ref(node.client, "r")
         await run.start(None)
         await run.result()
-        warnings = await _warnings(run)
+        warnings = await warnings_of(run)
     expected = "FIELD_NOT_RESTORED: the checkpoint of step 'copy' has the field 'charge_id'"
     assert warnings.startswith(expected) if deployed is Renamed else not warnings
 
@@ -285,7 +277,7 @@ async def a_renamed_field_of_an_input_or_a_signal_is_reported_only_after_a_deplo
         await node.deploy(typed(*second))
         await run.signal("go")
         await run.result()
-        warnings = await _warnings(run)
+        warnings = await warnings_of(run)
     expected = f"FIELD_NOT_RESTORED: {subject} has the field 'charge_id'" if subject else ""
     assert warnings.partition(",")[0] == expected
     assert "secret" not in warnings
@@ -446,6 +438,6 @@ async def a_renamed_class_or_field_of_an_error_is_reported(deploy: str, install:
         await node.deploy(pay)
         await run.signal("go")
         assert await run.result() == is_caught
-        warnings = await _warnings(run)
+        warnings = await warnings_of(run)
     assert warnings.partition(":")[0] == ("ERROR_NOT_RESTORED" if expected else "")
     assert expected in warnings

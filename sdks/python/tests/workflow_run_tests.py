@@ -35,12 +35,9 @@ from callboard import (
 from callboard.protocol.callboard.host.v1.host_pb2 import NodeFrame, Welcome
 from callboard.testing import TestNode
 from fake_node import FakeNode
-from real_node import TIMEOUT, binary, served, until
+from real_node import TIMEOUT, served, until
 
-
-@pytest.fixture(autouse=True)
-def node_binary(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("CALLBOARD", str(binary()))
+pytestmark = pytest.mark.usefixtures("node_binary")
 
 
 class Crm:

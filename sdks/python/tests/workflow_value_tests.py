@@ -33,12 +33,9 @@ from callboard.codec import JsonCodec
 from callboard.errorfields import GROUP
 from callboard.stepvalues import StepCodec, fingerprint
 from callboard.testing import TestNode
-from real_node import binary, served
+from real_node import served
 
-
-@pytest.fixture(autouse=True)
-def node_binary(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("CALLBOARD", str(binary()))
+pytestmark = pytest.mark.usefixtures("node_binary")
 
 
 class Color(str, enum.Enum):

@@ -11,7 +11,7 @@ from collections.abc import Coroutine
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
-from . import cleanups, foreignwaits, positionnames, turnresults
+from . import cleanups, foreignwaits, positionnames, sentlosses, turnresults
 from .attempts import Attempts, HostedAttempt
 from .branches import OWNER, RACED, Branches, outside
 from .codec import Codec, fill_payload
@@ -129,7 +129,7 @@ class Execution:
         if not payload.content_type:
             return codec.missing()
         value: T = with_stable_order(codec.decode(payload))
-        if path := find_generated(value, lambda: codec.decode(payload)):
+        if path := find_generated(value, lambda: codec.decode(payload), payload.data):
             self.warn(
                 "UNSTABLE_DEFAULT",
                 f"the field {path} of {subject} gets a new default in every replay; let the "
@@ -329,6 +329,7 @@ class Execution:
         try:
             value = await definition.function(handle, argument)
             result = TurnResult(reply=self.encode(definition.result, value))
+            sentlosses.check_result(definition, value, self.warn)
         except (KeyboardInterrupt, GeneratorExit):
             raise
         except BaseException as error:

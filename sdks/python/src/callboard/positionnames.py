@@ -71,7 +71,8 @@ def _parts(value: Any) -> Iterable[tuple[object, object]]:
 
 def _members(keys: Iterable[object]) -> Iterator[tuple[str, object]]:
     """A key or an item of a set has no place other than its value."""
-    return ((f"={key.value!r}", key) for key in keys if isinstance(key, enum.Enum))
+    first = itertools.islice(keys, _VALUES_MAX)
+    return ((f"={key.value!r}", key) for key in first if isinstance(key, enum.Enum))
 
 
 def _hash(text: str) -> str:

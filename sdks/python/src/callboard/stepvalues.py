@@ -9,7 +9,7 @@ from typing import Any
 
 from google.protobuf.message import Message
 
-from . import jsontext, typedvalues, valuedetails
+from . import itemorder, jsontext, typedvalues, valuedetails
 from .actor import default_codec
 from .codec import (
     JSON,
@@ -24,7 +24,7 @@ from .codec import (
 from .errors import PayloadError
 from .protocol.callboard.type.v1.type_pb2 import Payload
 from .sortedsets import with_stable_order
-from .unstablefields import find_renamed, find_undeclared
+from .unstablefields import find_ignored, find_renamed, find_undeclared
 
 #: Larger arguments are sent as a hash.
 ARGUMENT_BYTES_MAX = 4096
@@ -88,16 +88,17 @@ class StepCodec:
                 "its function a return annotation, or pass `returns=`"
             )
         if not _has_types(stored):
-            value = codec.decode(payload)
+            value = self._decode_declared(payload)
             return with_stable_order(value) if self._is_declared else value
         if isinstance(details := stored[_TYPES], dict):
-            value = codec.decode(_json(stored["value"]))
+            value = self._decode_declared(_json(stored["value"]))
             return with_stable_order(valuedetails.restore(value, details, typedvalues.join))
         try:
             return typedvalues.join(stored["value"], stored[_TYPES])
         except PayloadError:
             # A type such as `dict` would accept the JSON, and return other values than before.
-            if not self._is_declared or _is_plain(value := codec.decode(_json(stored["value"]))):
+            plain = _json(stored["value"])
+            if not self._is_declared or _is_plain(value := self._decode_declared(plain)):
                 raise
             return with_stable_order(value)
 
@@ -105,23 +106,38 @@ class StepCodec:
         self, payload: Payload, decoded: object, *, counts_removed: bool = False
     ) -> list[str]:
         """Names the fields of a stored value that a deploy has probably renamed."""
+        return list(dict.fromkeys(find_renamed(*self._compare(payload, decoded), counts_removed)))
+
+    def ignored_fields(self, payload: Payload, decoded: object) -> list[str]:
+        """Names the fields of a stored value that its type has not read."""
+        stored, current = self._compare(payload, decoded)
+        return [] if stored is None else list(find_ignored(stored, current, decoded))
+
+    def _compare(self, payload: Payload, decoded: object) -> tuple[object, object]:
+        """Returns the stored JSON and that of the decoded value, if their fields may differ."""
         has_types = self._is_declared or media_type(payload.content_type) == _WRAPPER_TYPE
         if not has_types or b"{" not in payload.data:
-            return []
+            return None, None
         try:
             current = self.encode(decoded, details=False)
         except Exception:  # The serializer of a type that is only received can raise anything.
-            return []
+            return None, None
         formats = {media_type(it.content_type) for it in (payload, current)}
         if current.data == payload.data or not formats <= {JSON, _WRAPPER_TYPE}:
-            return []
-        return list(dict.fromkeys(find_renamed(_unwrap(payload), _unwrap(current), counts_removed)))
+            return None, None
+        return _unwrap(payload), _unwrap(current)
+
+    def _decode_declared(self, payload: Payload) -> Any:
+        value = self._codec.decode(payload)
+        if not self._is_declared:
+            return value
+        return itemorder.restore(value, payload.data, self._codec.encode)
 
     def _with_details(self, value: object, payload: Payload) -> Payload:
         if not self._is_declared or payload.content_type != JSON:
             return payload
         try:
-            decoded = self._codec.decode(payload)
+            decoded = self._decode_declared(payload)
         except PayloadError:  # Corrected code can read the result without repeating the step.
             return payload
         details = valuedetails.find(value, decoded, typedvalues.split, payload.data)
@@ -133,14 +149,15 @@ class StepCodec:
 
 
 def describe_ignored(codec: Codec[Any], payload: Payload, value: object, subject: str) -> list[str]:
-    """Describes the fields of an input or a signal that a deploy may have renamed. The node
-    compares these messages between executions, so they name only the subject and the field.
+    """Describes the fields of an input or a signal that its type ignores. The node compares
+    these messages between executions, so they name only the subject and the field.
     """
     # A plain container keeps every field, and need not be encoded again.
     if not isinstance(codec, JsonCodec) or codec.value_type in (None, dict, list, dict[str, Any]):
         return []
-    fields = StepCodec(codec.value_type).renamed_fields(payload, value)
-    return describe_fields(subject, [*fields, *find_undeclared(codec.value_type, value)])
+    fields = StepCodec(codec.value_type).ignored_fields(payload, value)
+    undeclared = find_undeclared(codec.value_type, value, counts_removed=True)
+    return describe_fields(subject, [*fields, *undeclared])
 
 
 def describe_fields(subject: str, fields: Iterable[str]) -> list[str]:

@@ -23,7 +23,7 @@ from zoneinfo import ZoneInfo
 from google.protobuf import unknown_fields
 from google.protobuf.message import Message
 
-from . import jsonrecords, jsontext, jsonvalue, loadedclasses, valuedetails
+from . import itemorder, jsonrecords, jsontext, jsonvalue, loadedclasses, valuedetails
 from .codec import PROTOBUF, any_value
 from .errors import CallError, PayloadError, UnfitError
 from .jsonconverters import SCALARS, is_registered
@@ -132,10 +132,9 @@ def _is_named_tuple(kind: type[Any]) -> bool:
 
 def _split_encoded(value: Any, sort: bool) -> tuple[Any, Any]:
     kind = type(value)
-    converter = jsonvalue.converter_for(kind)
-    plain = converter.write(value)
+    plain = jsonvalue.converter_for(kind).write(value)
     if not sort and hasattr(kind, "model_fields"):
-        decoded = converter.read(plain)
+        decoded = _read(kind, plain)
         text = jsontext.text(plain)
         if type(decoded) is kind and (details := valuedetails.find(value, decoded, split, text)):
             return plain, [name_of(kind), None, details]
@@ -196,7 +195,7 @@ def _join(plain: Any, types: Any, find: Callable[[str], Any]) -> Any:
         return read_message(Payload(content_type=PROTOBUF, type_url=name, data=data))
     kind = find(name)
     if _has_own_encoding(kind) or (parts is None and dataclasses.is_dataclass(kind)):
-        return jsonvalue.reader(kind)(plain)
+        return _read(kind, plain)
     if issubclass(kind, PurePath):
         return kind(plain)
     content: Any
@@ -208,7 +207,22 @@ def _join(plain: Any, types: Any, find: Callable[[str], Any]) -> Any:
         return kind(content)
     if kind in _MAPPINGS:
         return kind(dict(content))
-    return kind(*content) if _is_named_tuple(kind) else _dataclass(kind, content)
+    if _is_named_tuple(kind):
+        return kind(*content)
+    if not valuedetails.runs_code(kind):
+        return _dataclass(kind, content)
+    stored = jsontext.text(plain)  # `__post_init__` may reorder one of its lists in place.
+    record = _dataclass(kind, content)
+    return itemorder.restore(record, stored, lambda it: jsontext.text(split(it)[0]))
+
+
+def _read(kind: Any, plain: Any) -> Any:
+    converter = jsonvalue.converter_for(kind)
+    value = converter.read(plain)
+    if not isinstance(plain, (dict, list)):
+        return value
+    stored = jsontext.text(plain)
+    return itemorder.restore(value, stored, lambda it: jsontext.text(converter.write(it)))
 
 
 def _dataclass(kind: Any, stored: dict[str, Any]) -> Any:

@@ -122,7 +122,7 @@ def _extra_fields(value: Any, plain: dict[str, Any], stored: dict[str, Any]) -> 
         # a key can also seem lost because it is now formatted differently. To rule that out,
         # require every encoded key to be in the stored object.
         return {name: stored[name] for name in names} if plain.keys() <= stored.keys() else {}
-    names -= _aliases(type(value)) if names else set()
+    names -= aliases_of(type(value)) if names else set()
     return {name: item for name, item in stored.items() if name in names}
 
 
@@ -142,7 +142,7 @@ def _match_set_items(plain: list[Any], raw: Any) -> list[Any]:
     ]
 
 
-def _aliases(kind: type[Any]) -> set[str]:
+def aliases_of(kind: type[Any]) -> set[str]:
     """Returns the field aliases of a Pydantic model."""
     names: set[str] = set()
     fields = getattr(kind, "model_fields", None)

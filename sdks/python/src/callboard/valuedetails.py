@@ -7,6 +7,7 @@ Details are a tree, which journals store. A node has `value`, which replaces the
 from __future__ import annotations
 
 import dataclasses
+import functools
 from collections import deque
 from collections.abc import Callable
 from datetime import date, datetime, timedelta
@@ -19,6 +20,9 @@ from .errors import PayloadError, UnfitError
 
 Details = dict[str, Any]
 COMPARED_TYPES = (type(None), str, int, float, Decimal, date, timedelta)
+PLAIN_TYPES = (type(None), str, int, float, bool)
+_SEQUENCES = (list, tuple, deque)
+_CLASSES_CACHED_MAX = 1_024
 
 
 def zone_of(value: object) -> str | None:
@@ -28,10 +32,16 @@ def zone_of(value: object) -> str | None:
 
 
 def find(
-    value: Any, decoded: Any, split: Callable[[Any], Any], text: bytes, in_model: bool = False
+    value: Any,
+    decoded: Any,
+    split: Callable[[Any], Any],
+    text: bytes,
+    in_model: bool = False,
+    in_code: bool = False,
 ) -> Details:
     """Returns the details that `decoded` lacks. `split` encodes a part with its types, and `text`
-    is the JSON from which the whole value was decoded.
+    is the JSON from which the whole value was decoded. `in_code` is true inside a class for which
+    `runs_code` is true.
     """
     is_plain = value is None or type(value) in (str, int, float, bool)
     is_lost = not is_plain and (
@@ -46,15 +56,22 @@ def find(
         return {"value": [plain, types]} if is_lost or jsontext.text(plain) in text else {}
     if is_plain:
         return {}
+    # `itemorder` cannot place changed items, so their positions may differ in another process.
+    may_move = in_code and isinstance(value, _SEQUENCES) and len(value) > 1
+    if may_move and _has_changed_part(value, decoded) and (whole := _whole(value, split, text)):
+        return whole
     details: Details = {}
     if is_model(value) and is_model(decoded):
         in_model = True
         if unset := decoded.model_fields_set - value.model_fields_set:
             details["unset"] = sorted(unset)
-    in_model |= type(value) is type(decoded) and hasattr(value, "__post_init__")
+    in_code |= type(value) is type(decoded) and runs_code(value.__class__)
+    in_model |= in_code
     originals = parts_of(value)
     for key, part in parts_of(decoded).items():
-        if key in originals and (found := find(originals[key], part, split, text, in_model)):
+        if key not in originals:
+            continue
+        if found := find(originals[key], part, split, text, in_model, in_code):
             details.setdefault("parts", {})[str(key)] = found
     return details
 
@@ -70,8 +87,13 @@ def restore(decoded: Any, details: Details, join: Callable[[Any, Any], Any]) -> 
     changed = {
         key: restore(parts[key], nodes[str(key)], join) for key in parts if str(key) in nodes
     }
+    return with_parts(decoded, changed)
+
+
+def with_parts(decoded: Any, changed: dict[Any, Any]) -> Any:
+    """Replaces fields or items. It changes `decoded`, unless that is a tuple."""
     if isinstance(decoded, tuple):
-        return tuple.__new__(type(decoded), (parts | changed).values())
+        return tuple.__new__(type(decoded), (parts_of(decoded) | changed).values())
     for key, part in changed.items():
         if isinstance(decoded, (list, deque, dict)):
             decoded[key] = part
@@ -87,6 +109,43 @@ def is_model(value: object) -> bool:
     return hasattr(type(value), "model_fields_set")
 
 
+@functools.lru_cache(_CLASSES_CACHED_MAX)
+def runs_code(kind: Any) -> bool:
+    """Returns whether decoding runs the class's own code, such as a validator."""
+    schema = getattr(kind, "__pydantic_core_schema__", {})
+    is_deferred = not isinstance(schema, dict)  # Pydantic has not built it yet.
+    return hasattr(kind, "__post_init__") or is_deferred or _has_hook(schema, kind)
+
+
+def _has_hook(schema: Any, owner: type) -> bool:
+    if isinstance(schema, (list, tuple)):
+        return any(_has_hook(part, owner) for part in schema)
+    if not isinstance(schema, dict):
+        return False
+    if schema.get("type") == "model" and schema.get("cls") is not owner:
+        return False
+    if str(schema.get("type")).startswith("function-"):
+        return True
+    has_init = bool(schema.get("post_init") or schema.get("custom_init"))
+    return has_init or any(_has_hook(part, owner) for part in schema.values())
+
+
+def _whole(items: Any, split: Callable[[Any], Any], text: bytes) -> Details:
+    try:
+        plain, types = split(items)
+    except (UnfitError, PayloadError):
+        return {}
+    # A serializer may hide a secret on purpose, or only sort the items.
+    is_shown = jsontext.text(plain) in text or all(jsontext.text(it) in text for it in plain)
+    return {"value": [plain, types]} if is_shown else {}
+
+
+def _has_changed_part(value: Any, decoded: Any) -> bool:
+    originals = parts_of(value)
+    pairs = ((originals[key], part) for key, part in parts_of(decoded).items() if key in originals)
+    return any(_has_changed(*pair) or _has_changed_part(*pair) for pair in pairs)
+
+
 def _has_lost_type(value: Any, decoded: Any, in_model: bool) -> bool:
     if isinstance(value, deque) and value.maxlen not in (None, getattr(decoded, "maxlen", None)):
         return True
@@ -99,7 +158,7 @@ def _has_lost_type(value: Any, decoded: Any, in_model: bool) -> bool:
 
 def _has_changed(value: Any, decoded: Any) -> bool:
     """Decoding runs validators and `__post_init__` again, which may convert a value twice."""
-    if isinstance(value, (list, tuple, deque)) and type(value) is type(decoded):
+    if isinstance(value, _SEQUENCES) and type(value) is type(decoded):
         return len(value) != len(decoded)
     return isinstance(value, COMPARED_TYPES) and value != decoded
 
@@ -108,7 +167,7 @@ def parts_of(value: Any) -> dict[Any, Any]:
     """Returns the stored fields or the items of a value, by name or by position."""
     if isinstance(value, dict):
         return value
-    if isinstance(value, (list, tuple, deque)):
+    if isinstance(value, _SEQUENCES):
         return dict(enumerate(value))
     if is_model(value):
         names = [name for name, field in type(value).model_fields.items() if not field.exclude]

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta, timezone
 from typing import TYPE_CHECKING, Any, NoReturn, TypeVar, overload
 
-from . import captured, errorclasses, inputlosses, receivers
+from . import captured, errorclasses, receivers, sentlosses
 from .actor import default_codec
 from .codec import Codec, JsonCodec, ReplyCodec, any_payload
 from .declarations import CallHistory, Tool
@@ -223,7 +223,7 @@ class Workflow:
         undo: UndoCall[T] | None = None,
     ) -> T:
         """Starts another run and returns its result. By default, the node chooses its id."""
-        inputlosses.check(workflow, value, self._execution.warn)
+        sentlosses.check_input(workflow, value, self._execution.warn)
         action = ActionDef("", "", workflow.input, workflow.result)
         start: Call[T] = Call(self, self.actor_id(workflow.name, id), action, value, {})
         return await self._call(name, "child", start, undo, is_foreign=workflow.function is None)
@@ -289,7 +289,7 @@ class Workflow:
         """Starts the function again with a new input and an empty journal."""
         execution = self._execution
         payload = execution.encode(execution.definition.input, value)
-        inputlosses.check(execution.definition, value, execution.warn)
+        sentlosses.check_input(execution.definition, value, execution.warn)
         _checked(execution, await execution.request(pb.WorkflowRequest(restart=payload)))
         raise AssertionError("the node ends the execution instead of accepting a restart")
 
