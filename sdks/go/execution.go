@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"reflect"
 	"runtime"
 	"sync"
 	"sync/atomic"
@@ -77,20 +78,26 @@ func (r workflowRunner[In, Out]) run(t *turn) (*hostv1.TurnResult, error) {
 	x := &execution{turn: t, finished: make(chan turnOutcome, 1)}
 	x.scheduler = branches.New(&x.requests)
 	x.requests = requestTable{turn: t, scheduler: x.scheduler}
-	t.execution.Store(x)
 	defer t.executor.attempts.Hold()() // the execution may start an attempt during a drain
 	x.findings = r.findings()
 	context.AfterFunc(t.Context, x.close)
 	root := new(branches.Branch)
 	call := func() (*Payload, error) {
-		x.reportFields(branches.FieldIgnored, "the input", renamedFields[In](t.frame.Payload, exactjson.LacksAny))
+		x.reportFields(branches.FieldIgnored, "the input", renamedFields[In](t.frame.Payload, exactjson.LacksNothing))
 		out, err := r.function(&Workflow{execution: x, branch: root}, in)
 		if err != nil {
 			return nil, err
 		}
-		return x.encode("result", out)
+		payload, err := x.encode("result", out)
+		if err == nil {
+			x.reportLoss(branches.ResultNotStored, "the result of the child "+t.Self().Type, payload, reflect.ValueOf(&out).Elem())
+		}
+		return payload, err
 	}
-	x.locked(func() { x.scheduler.Start(nil, root, func() { guard(call, x.finish) }) })
+	x.locked(func() {
+		t.execution.Store(x) // before this, an idle check would find the function idle; the node repeats it
+		x.scheduler.Start(nil, root, func() { guard(call, x.finish) })
+	})
 	select {
 	case outcome := <-x.finished:
 		if t.Err() == nil {
@@ -355,6 +362,7 @@ func (x *execution) onResponse(o *operation, response *hostv1.WorkflowResponse) 
 		return
 	}
 	x.scheduler.Enqueue(func() {
+		x.mayMiss = false // the answer to an idle check may have been queued first
 		if x.scheduler.HasBranchOutside() {
 			x.requests.losers.outlasting = x.requests.index
 		}

@@ -25,19 +25,21 @@ type StepContext struct {
 	writers    *writerSet
 	updates    *attempts.Attempt
 	checkpoint *Payload
-	onRejected func(error)    // of a checkpoint
-	onRenamed  func([]string) // receives the fields of the checkpoint that a deploy may have renamed
+	attempt    *stepAttempt // nil if the application has created the context
 }
 
 // Heartbeat records the step's progress, in at most 16 KiB. The next attempt reads it with [Checkpoint].
-// The host logs the first error of each attempt.
+// An error gives the run a warning, and the host logs the first one of each attempt.
 func (c *StepContext) Heartbeat(checkpoint any) error {
 	payload, err := encodeStored("checkpoint", checkpoint, smallValueBytesMax)
 	if err == nil && c.updates != nil {
 		keepZones(payload, checkpoint, reflect.TypeOf(checkpoint), smallValueBytesMax)
 		c.updates.SetCheckpoint(payload)
-	} else if err != nil && c.onRejected != nil {
-		c.onRejected(err)
+		if value := reflect.ValueOf(checkpoint); value.IsValid() && mediaType(payload) == mediaJSON && !exactjson.KeepsTypes(value) {
+			c.attempt.warnOfCheckpoint(branches.FieldNotStored, lostType)
+		}
+	} else if err != nil && c.attempt != nil {
+		c.attempt.reportRejected(err)
 	}
 	return err
 }
@@ -46,8 +48,10 @@ func (c *StepContext) Heartbeat(checkpoint any) error {
 // If their host has stopped, it can be a second old.
 func Checkpoint[T any](ctx *StepContext) (T, error) {
 	value, err := decodeStored[T]("checkpoint", ctx.checkpoint)
-	if err == nil && ctx.onRenamed != nil {
-		ctx.onRenamed(renamedFields[T](ctx.checkpoint, exactjson.LacksAny))
+	if a := ctx.attempt; a != nil && err == nil {
+		a.execution.reportFields(branches.FieldNotRestored, a.checkpointLabel(), renamedFields[T](ctx.checkpoint, exactjson.LacksAny))
+	} else if a != nil {
+		a.warnOfCheckpoint(branches.ValueNotRestored, "does not fit its type; if a deploy has changed that type, the step may have repeated its work")
 	}
 	return value, err
 }
@@ -142,8 +146,7 @@ func newStep[T any](x *execution, settings *hostv1.StepOperation, body func(*Ste
 			return invalidResult(err), nil
 		}
 		if mediaType(payload) == mediaJSON && !exactjson.KeepsTypes(reflect.ValueOf(&value).Elem()) {
-			x.warn(branches.FieldNotStored, fmt.Sprintf("the result of the step %q has a value in an interface that the function "+
-				"receives as another type, such as an int as a json.Number; use a typed field", request.Name))
+			x.warn(branches.FieldNotStored, fmt.Sprintf("the result of the step %q %s", request.Name, lostType))
 		}
 		return &hostv1.StepReport{Outcome: &hostv1.StepReport_Value{Value: payload}}, nil
 	}}

@@ -63,10 +63,7 @@ func (a *stepAttempt) run() {
 	defer cancel()
 	step := &StepContext{
 		Context: bodyCtx, Attempt: int(a.frame.Number), IdempotencyKey: a.frame.IdempotencyKey, checkpoint: a.frame.Checkpoint,
-		updates: a.updates, writers: &writerSet{ctx: ctx, turn: x.turn, part: name, isStep: true}, onRejected: a.logRejected,
-		onRenamed: func(fields []string) {
-			x.reportFields(branches.FieldNotRestored, fmt.Sprintf("the checkpoint of the step %q", name), fields)
-		},
+		updates: a.updates, writers: &writerSet{ctx: ctx, turn: x.turn, part: name, isStep: true}, attempt: a,
 	}
 	defer time.AfterFunc(watchDelay, func() { x.locked(a.watch) }).Stop()
 	guard(func() (*hostv1.StepReport, error) { return runStepBody(x, a.step.body, step) }, func(report *hostv1.StepReport, err error) {
@@ -94,9 +91,20 @@ func (a *stepAttempt) awaitTimeout(body context.Context) {
 	}
 }
 
-// logRejected logs the error of a heartbeat, which callers often ignore.
-func (a *stepAttempt) logRejected(err error) {
-	a.rejected.Do(func() { a.execution.logUnexpected("the checkpoint was not stored", err, "step", a.step.request.Name) })
+func (a *stepAttempt) checkpointLabel() string {
+	return fmt.Sprintf("the checkpoint of the step %q", a.step.request.Name)
+}
+
+func (a *stepAttempt) warnOfCheckpoint(reason, finding string) {
+	a.execution.warn(reason, a.checkpointLabel()+" "+finding)
+}
+
+// reportRejected handles the error of a heartbeat, which a body can easily ignore.
+func (a *stepAttempt) reportRejected(err error) {
+	a.rejected.Do(func() {
+		a.execution.logUnexpected("the checkpoint was not stored", err, "step", a.step.request.Name)
+		a.warnOfCheckpoint(branches.FieldNotStored, "was not stored (see the host's log), so another attempt would repeat its work")
+	})
 }
 
 func (a *stepAttempt) watch() {

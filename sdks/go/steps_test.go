@@ -148,6 +148,33 @@ func TestARenamedFieldOfACheckpointWarns(t *testing.T) {
 	failsWith(t, warnings(t, node), `FIELD_NOT_RESTORED the checkpoint of the step "copy" has the field "amount"`)
 }
 
+func TestACheckpointThatDoesNotFitItsTypeWarns(t *testing.T) {
+	node := startRun(t, callboardtest.Options{}, func(wf *workflow, _ string) (string, error) {
+		return callboard.Step(wf, "copy", func(ctx *stepContext) (string, error) {
+			if _, err := callboard.Checkpoint[int](ctx); err != nil {
+				return fmt.Sprint("attempt ", ctx.Attempt), nil
+			}
+			return "", errors.Join(errGone, ctx.Heartbeat("page 2"))
+		})
+	})
+	equal(t, runResult(t, node), "attempt 2")
+	failsWith(t, warnings(t, node), `VALUE_NOT_RESTORED the checkpoint of the step "copy" does not fit its type`)
+}
+
+func TestOnlyACheckpointThatLosesATypeWarns(t *testing.T) {
+	node := startRun(t, callboardtest.Options{}, func(wf *workflow, _ string) (string, error) {
+		for i, checkpoint := range []any{nil, 3, map[string]any{"next": "a"}, map[string]any{"next": 3}} {
+			save := func(ctx *stepContext) (string, error) { return "", ctx.Heartbeat(checkpoint) }
+			if _, err := callboard.Step(wf, fmt.Sprint("copy", i), save); err != nil {
+				return "", err
+			}
+		}
+		return "", nil
+	})
+	runResult(t, node)
+	failsWith(t, warnings(t, node), `FIELD_NOT_STORED the checkpoint of the step "copy3" has a value in an interface`)
+}
+
 func TestOnlyAResultThatLosesATypeWarns(t *testing.T) {
 	node := startRun(t, alwaysReplay, func(wf *workflow, _ string) (string, error) {
 		for i, value := range []any{"text", []any{true, nil}, 3} {

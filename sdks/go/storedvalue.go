@@ -26,6 +26,8 @@ const (
 	zonesParameter = "; zones="
 	// contentTypeBytesMax is the node's limit. It holds the locations of about 600 times.
 	contentTypeBytesMax = 4 << 10
+
+	lostType = "has a value in an interface that is read back as another type, such as an int as a json.Number; use a typed field"
 )
 
 // encodeStored encodes a step's result, a checkpoint or a custom status. Unlike encode, it keeps nil messages, and
@@ -114,7 +116,7 @@ func restore[T any](x *execution, kind valueKind, name string, payload *Payload)
 		x.warn(branches.ValueNotRestored, fmt.Sprintf("the step %q was stored without a result, so the function has received a zero "+
 			"value; if a deploy has added the result, guard its use with Patched", name))
 	case kind == signalValue:
-		x.reportFields(branches.FieldIgnored, fmt.Sprintf("%s %q", kind, name), renamedFields[T](payload, exactjson.LacksAny))
+		x.reportFields(branches.FieldIgnored, fmt.Sprintf("%s %q", kind, name), renamedFields[T](payload, exactjson.LacksNothing))
 	case kind == stepResult:
 		// After a rollback, old code would lose a new field when it passes the result on.
 		x.reportFields(branches.FieldNotRestored, subject, renamedFields[T](payload, exactjson.LacksNothing))
@@ -132,10 +134,11 @@ func needsValue(t reflect.Type) bool {
 	return t.Size() > 0 && t.Kind() != reflect.Interface && t.Kind() != reflect.Pointer
 }
 
-// renamedFieldsMax limits the notices about one value.
-const renamedFieldsMax = 32
+// renamedFieldsMax is the number of notices at which the node stops comparing them. With a lower limit, a deploy that
+// reads one more field would report an unread field for the first time.
+const renamedFieldsMax = 256
 
-// renamedFields returns the fields that a deploy may have renamed.
+// renamedFields returns the fields that a deploy may have renamed or removed.
 func renamedFields[T any](payload *Payload, evidence exactjson.Evidence) []string {
 	_, isMessage := any(*new(T)).(proto.Message) // its JSON names are not those of its struct
 	if isMessage || mediaType(payload) != mediaJSON {
@@ -151,6 +154,20 @@ func (x *execution) reportFields(reason, subject string, fields []string) {
 	for _, field := range fields {
 		x.warn(reason, fmt.Sprintf("%s has the field %q, which its type no longer reads; if you have "+
 			"renamed or removed the field, read the old name too", subject, field))
+	}
+}
+
+// reportLoss warns if the receiver of an input or a result will get another value. Any caller can start a run and read
+// its result, so these are plain JSON.
+func (x *execution) reportLoss(reason, subject string, payload *Payload, value reflect.Value) {
+	if !value.IsValid() || payload.GetContentType() != mediaJSON || value.Type() == reflect.TypeFor[*Payload]() {
+		return
+	}
+	if !exactjson.KeepsTypes(value) {
+		x.warn(reason, subject+" "+lostType)
+	} else if zone := exactjson.LostZone(payload.Data, value.Interface()); zone != "" {
+		x.warn(reason, fmt.Sprintf("%s loses the location %s of a time, except for its offset; send the time in UTC, and "+
+			"the location's name in another field", subject, zone))
 	}
 }
 

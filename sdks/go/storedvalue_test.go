@@ -105,3 +105,48 @@ func TestARenamedFieldOfAnInputOrASignalWarnsOnlyAfterADeploy(t *testing.T) {
 		})
 	}
 }
+
+func TestOnlyARemovedFieldOfAnInputOrASignalWarns(t *testing.T) {
+	type order struct{ Item string }
+	type gift struct {
+		Item string
+		Gift bool
+	}
+	type extended struct {
+		Item           string
+		Extra0, Absent int
+	}
+	flow := callboard.NewWorkflow[map[string]any, string]("Flow")
+	for name, c := range map[string]struct {
+		before, after callboard.AnyType
+		extraFields   int
+		warning       string
+	}{
+		"input":        {receiving[gift, order](), receiving[order, order](), 40, `the input has the field "gift"`},
+		"signal":       {receiving[order, gift](), receiving[order, order](), 40, `the signal "charged" has the field "gift"`},
+		"never read":   {receiving[order, order](), receiving[order, order](), 40, ""},
+		"added":        {receiving[order, order](), receiving[extended, gift](), 40, ""},
+		"added to 300": {receiving[order, order](), receiving[extended, gift](), 300, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			sent := map[string]any{"item": "tea", "gift": true}
+			for i := range c.extraFields {
+				sent[fmt.Sprint("extra", i)] = 1
+			}
+			node := callboardtest.Start(t, c.before)
+			call(t, node.Client, flow.Start, sent)
+			call(t, node.Client, callboard.NewSignal[map[string]any]("Flow", "charged").Action, sent)
+			node.Settle()
+			node.Deploy(c.after)
+			node.Advance(time.Hour)
+			_, err := flow.Result(t.Context(), node.Client, "k")
+			ok(t, err)
+			found := fmt.Errorf("%v", call(t, node.Client, flow.Status, none{}).Warnings)
+			if c.warning == "" {
+				equal(t, found.Error(), "[]")
+			} else {
+				failsWith(t, found, "FIELD_NOT_RESTORED "+c.warning)
+			}
+		})
+	}
+}

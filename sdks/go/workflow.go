@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"reflect"
 	"time"
 
 	"callboard.invalid/callboard/internal/branches"
@@ -170,6 +171,7 @@ func (i Invocation[Out]) Call(wf *Workflow, name string) (Out, error) {
 	kind := callReply
 	if i.action == "" {
 		kind, request.Request = childResult, &hostv1.WorkflowRequest_Child{Child: call}
+		wf.execution.reportLoss(branches.FieldNotStored, "the input of the child "+i.target.Type, call.Payload, reflect.ValueOf(i.argument))
 	}
 	response, err := wf.request(name, request, func(undo *hostv1.UndoOperation) error {
 		reply, err := undoneResult(undo, decode[Out])
@@ -264,6 +266,7 @@ func (wf *Workflow) Patched(name string) (bool, error) {
 func (wf *Workflow) Restart(input any) error {
 	payload, err := wf.execution.encode("input", input)
 	if err == nil {
+		wf.execution.reportLoss(branches.FieldNotStored, "the input of the restart", payload, reflect.ValueOf(input))
 		unscoped := *wf
 		unscoped.prefix = ""
 		_, err = unscoped.request("", &hostv1.WorkflowRequest{Request: &hostv1.WorkflowRequest_Restart{Restart: payload}}, nil)

@@ -52,6 +52,9 @@ type instruction struct {
 	Error     *string
 }
 
+// number keeps its type in the result of a child.
+func number[T int | int64](n T) json.Number { return json.Number(fmt.Sprint(n)) }
+
 type limit struct {
 	callboard.Limit
 	PeriodMs int64 `json:"period_ms"`
@@ -130,7 +133,7 @@ func (it instruction) run(wf *callboard.Workflow, s scope) (result any, err erro
 		return nil, wf.Sleep(it.Name, millis(*cmp.Or(it.Ms, new(int64))))
 	case "now":
 		now, err := wf.Now(it.Name)
-		return now.UnixMilli(), err
+		return number(now.UnixMilli()), err
 	case "signal":
 		return it.signal(wf)
 	case "sender":
@@ -178,7 +181,7 @@ func (it instruction) run(wf *callboard.Workflow, s scope) (result any, err erro
 	case "catch_own":
 		result, err = it.Do.run(wf, s)
 		if own, ok := errors.AsType[*declined](err); ok {
-			return map[string]any{"declined": own.amount}, nil
+			return map[string]any{"declined": number(own.amount)}, nil
 		}
 		return result, err
 	case "race":
@@ -292,7 +295,7 @@ func (it instruction) runBranches(wf *callboard.Workflow, s scope) (any, error) 
 		}
 	}
 	value, err := branches[first].Wait()
-	return map[string]any{"index": first, "value": value}, err
+	return map[string]any{"index": number(first), "value": value}, err
 }
 
 func (it instruction) runGoroutines(wf *callboard.Workflow, s scope) (any, error) {
@@ -312,7 +315,7 @@ func (it instruction) runGoroutines(wf *callboard.Workflow, s scope) (any, error
 	}
 	for range programs {
 		if i := <-ended; failures[i] != nil || it.Op == "first" {
-			return map[string]any{"index": i, "value": results[i]}, failures[i]
+			return map[string]any{"index": number(i), "value": results[i]}, failures[i]
 		}
 	}
 	return results, nil

@@ -16,6 +16,7 @@ const (
 	ArgumentsChanged  = "ARGUMENTS_CHANGED"
 	OrderChanged      = "ORDER_CHANGED"
 	FieldNotStored    = "FIELD_NOT_STORED"
+	ResultNotStored   = "RESULT_NOT_STORED"
 	FieldIgnored      = "FIELD_IGNORED"
 	FieldNotRestored  = "FIELD_NOT_RESTORED"
 	ValueNotRestored  = "VALUE_NOT_RESTORED"

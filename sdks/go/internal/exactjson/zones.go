@@ -48,6 +48,17 @@ func Zones(plain []byte, value any, reader reflect.Type) string {
 	return listInsertions(plain, zoned)
 }
 
+// LostZone returns a location that the times in plain lack, or an empty text. The parser restores the local zone itself.
+func LostZone(plain []byte, value any) string {
+	zones, _ := url.ParseQuery(Zones(plain, value, reflect.TypeOf(value)))
+	for _, name := range slices.Sorted(maps.Keys(zones)) {
+		if local := time.Local.String(); name != local && (local != "Local" || name != systemZone()) {
+			return name
+		}
+	}
+	return ""
+}
+
 func listInsertions(plain, zoned []byte) string {
 	zones := url.Values{}
 	for at, expected := range plain {
