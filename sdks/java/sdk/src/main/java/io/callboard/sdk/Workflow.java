@@ -175,7 +175,9 @@ public final class Workflow<I> {
 
   /** Runs a child with an id, which may be empty, and a compensation as in {@code call}, which may be null. */
   public <A, O> O child(String name, WorkflowType<A, O> type, A argument, String id, Function<O, ActorCall<?, ?>> undo) {
-    return reply(operation(name).setChild(message(type.startCall(id, argument)).clearAction()), type.result(), undo);
+    CallOperation.Builder start = message(type.startCall(id, argument)).clearAction();
+    execution.checkInput("the input of the child " + type.name(), type.input(), argument, start.getPayload());
+    return reply(operation(name).setChild(start), type.result(), undo);
   }
 
   /**
@@ -256,7 +258,9 @@ public final class Workflow<I> {
 
   /** Starts the function again with an empty journal. It never returns; write {@code return wf.restart(next)}. */
   public <T> T restart(I next) {
-    execution.request(operation("restart").clearName().setRestart(execution.encode(input, next)));
+    var payload = execution.encode(input, next);
+    execution.checkInput("the input of the restart", input, next, payload);
+    execution.request(operation("restart").clearName().setRestart(payload));
     throw new IllegalStateException("the node answered a restart instead of ending the execution");
   }
 

@@ -9,6 +9,9 @@ import java.net.URL;
 import java.net.URLClassLoader;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.util.Map;
+import java.util.TreeMap;
+import java.util.stream.IntStream;
 import javax.tools.ToolProvider;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
@@ -52,6 +55,24 @@ class WorkflowRenamesTest {
     assertEquals("[]", receive(receiving(Renamed.class, Renamed.class), receiving(Renamed.class, Renamed.class)));
   }
 
+  record Order(String item) {}
+
+  record Gift(String item, boolean gift) {}
+
+  record Extended(String item, int extra0, int absent) {}
+
+  @Test
+  void onlyARemovedFieldOfAnInputOrASignalWarns() {
+    Map<String, Object> sent = new TreeMap<>(Map.of("item", "tea", "gift", true));
+    IntStream.range(0, 40).forEach(i -> sent.put("extra" + i, 1));
+    assertContains("FIELD_NOT_RESTORED, message=the input has the field \"gift\"",
+        receive(sent, receiving(Gift.class, Order.class), receiving(Order.class, Order.class)));
+    assertContains("FIELD_NOT_RESTORED, message=the signal \"charged\" has the field \"gift\"",
+        receive(sent, receiving(Order.class, Gift.class), receiving(Order.class, Order.class)));
+    assertEquals("[]", receive(sent, receiving(Order.class, Order.class), receiving(Order.class, Order.class)));
+    assertEquals("[]", receive(sent, receiving(Order.class, Order.class), receiving(Extended.class, Extended.class)));
+  }
+
   private static <I> Host.Builder receiving(Class<I> input, Class<?> signal) {
     return Host.builder().workflow(WorkflowType.of("Flow", input, String.class).define((wf, value) -> {
       wf.scope("first").signal(Signal.of("charged", signal));
@@ -60,10 +81,14 @@ class WorkflowRenamesTest {
   }
 
   private String receive(Host.Builder before, Host.Builder after) {
+    return receive(Map.of("chargeId", "c1"), before, after);
+  }
+
+  private String receive(Map<String, Object> sent, Host.Builder before, Host.Builder after) {
     node.deploy(before);
-    var run = node.client().workflow(WorkflowType.of("Flow", Charge.class, String.class), "" + runs++);
-    run.start(new Charge("c1"));
-    run.signal(Signal.of("charged", Charge.class), new Charge("c1"));
+    var run = node.client().workflow(WorkflowType.of("Flow", Object.class, String.class), "" + runs++);
+    run.start(sent);
+    run.signal(Signal.of("charged", Object.class), sent);
     node.settle();
     node.deploy(after);
     run.signal(GO, "");

@@ -90,6 +90,30 @@ class WorkflowValuesTest {
     assertEquals("a collection in the result of the step \"caseless\" has lost its comparator", run.status().warnings().get(0).message().split(";")[0]);
   }
 
+  @Test
+  void aChildOrARestartThatLosesAComparatorWarns() {
+    var relay = WorkflowType.of("Relay", Headers.class, Headers.class);
+    var caseless = new Headers(new TreeMap<>(String.CASE_INSENSITIVE_ORDER));
+    var natural = new Headers(new TreeMap<>());
+    node = TestNode.start(Host.builder().workflow(relay.define((wf, input) -> switch (input == null ? wf.id() : "") {
+      case "input" -> wf.child("child", relay, caseless);
+      case "restart" -> wf.restart(caseless);
+      case "result" -> wf.child("child", relay, null);
+      case "natural" -> wf.child("child", relay, natural);
+      case "" -> natural;
+      default -> caseless;
+    })));
+    var subjects = Map.of("input", "the input of the child Relay", "restart", "the input of the restart",
+        "result", "the result of the child Relay", "natural", "", "alone", "");
+    subjects.forEach((id, subject) -> {
+      var run = node.client().workflow(relay, id);
+      run.start(null);
+      run.result();
+      var expected = subject.isEmpty() ? List.of() : List.of("a collection in " + subject + " has lost its comparator");
+      assertEquals(expected, run.status().warnings().stream().map(it -> it.message().split(";")[0]).toList());
+    });
+  }
+
   record Tags(Set<String> unordered, Set<String> ordered) {}
 
   @Test
@@ -140,6 +164,28 @@ class WorkflowValuesTest {
     run.result();
     String warnings = run.status().warnings().toString();
     assertTrue(warnings.contains("an object that the step \"download\" captures has changed"), warnings);
+  }
+
+  @Test
+  void aStepThatChangesAnItemWithoutChangingTheSizeWarns() {
+    start((wf, input) -> {
+      boolean[] paid = {false};
+      Map<String, Integer> totals = new HashMap<>(Map.of("paid", 0));
+      List<Integer> bids = new ArrayList<>(List.of(30, 10));
+      switch (input) {
+        case "array" -> wf.step("change", step -> paid[0] = true);
+        case "map" -> wf.step("change", step -> totals.merge("paid", 100, Integer::sum));
+        case "list" -> wf.step("change", step -> bids.set(0, 20));
+        default -> wf.step("read", String.class, step -> paid[0] + " " + totals + " " + bids);
+      }
+      return "";
+    });
+    for (String kind : List.of("array", "map", "list", "none")) {
+      var run = node.client().workflow(ORDER, kind);
+      run.start(kind);
+      run.result();
+      assertEquals(!kind.equals("none"), run.status().warnings().toString().contains("ARGUMENTS_CHANGED"), kind);
+    }
   }
 
   @Test

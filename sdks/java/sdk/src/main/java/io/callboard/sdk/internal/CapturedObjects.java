@@ -1,5 +1,6 @@
 package io.callboard.sdk.internal;
 
+import java.lang.reflect.Array;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.Collection;
@@ -14,12 +15,14 @@ import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Predicate;
+import java.util.stream.IntStream;
+import java.util.stream.Stream;
 
 /** Notices a step that changes a collection, a holder or a bean that its lambda has captured from the function. */
 final class CapturedObjects {
   /** How many objects are searched. A change beyond them is not noticed. */
   private static final int OBJECTS_MAX = 256;
-  private static final int ARRAY_ITEMS_MAX = 32;
+  private static final int ITEMS_MAX = 32;
 
   /** The function may change a bean's other fields while the step runs, so a change inside one needs further evidence. */
   private record Watched(Object object, Object state, boolean isInBean) {}
@@ -110,12 +113,17 @@ final class CapturedObjects {
     return isScalar ? field.toString() : System.identityHashCode(field);
   }
 
+  private static List<Object> firstItems(Stream<?> items) {
+    return items.limit(ITEMS_MAX).map(CapturedObjects::identityOf).toList();
+  }
+
   private static Object readState(Object value) {
     if (value instanceof Collection<?> items && value.getClass().getClassLoader() == null) {
-      return items.size();
+      // A view such as an entry set can return new objects for each read.
+      return items instanceof List ? List.of(items.size(), firstItems(items.stream())) : items.size();
     }
     if (value instanceof Map<?, ?> entries && value.getClass().getClassLoader() == null) {
-      return entries.size();
+      return List.of(entries.size(), firstItems(entries.values().stream()));
     }
     if (value instanceof StringBuilder text) {
       return text.length();
@@ -123,11 +131,8 @@ final class CapturedObjects {
     if (value instanceof AtomicReference<?> holder) {
       return System.identityHashCode(holder.get());
     }
-    if (value instanceof Object[] items) {
-      return Arrays.stream(items).limit(ARRAY_ITEMS_MAX).map(System::identityHashCode).toList();
-    }
-    if (value instanceof int[] numbers) {
-      return Arrays.stream(numbers).limit(ARRAY_ITEMS_MAX).boxed().toList();
+    if (value.getClass().isArray()) {
+      return firstItems(IntStream.range(0, Array.getLength(value)).mapToObj(index -> Array.get(value, index)));
     }
     return value instanceof AtomicInteger || value instanceof AtomicLong || value instanceof AtomicBoolean ? value.toString() : null;
   }

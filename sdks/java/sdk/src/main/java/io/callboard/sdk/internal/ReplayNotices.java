@@ -68,9 +68,10 @@ final class ReplayNotices {
     send("ERROR_NOT_RESTORED", finding + "; if you have renamed or moved it, keep the old one and handle it too", false);
   }
 
-  void collectionNotStored(String step, String property) {
-    String finding = "a collection in the result of the step \"" + step + "\" has lost its " + property;
-    send("FIELD_NOT_STORED", finding + "; rebuild it in the constructor of the class that contains it, or use a plain collection", false);
+  /** The node passes a notice about the function's result on to the run's parents. */
+  void collectionNotStored(String subject, String property, boolean isRunResult) {
+    String finding = "a collection in " + subject + " has lost its " + property;
+    send(isRunResult ? "RESULT_NOT_STORED" : "FIELD_NOT_STORED", finding + "; rebuild it in the constructor of the class that contains it, or use a plain collection", false);
   }
 
   /** Omits the exception, which may quote the result, because callers can read notices. */

@@ -119,7 +119,9 @@ public final class WorkflowExecution {
       }
       try {
         checkDefaults("the input", type.input(), payload, input);
-        Payload result = encode(type.result(), bind.apply(input).call());
+        O value = bind.apply(input).call();
+        Payload result = encode(type.result(), value);
+        checkSent("the result of the child " + type.name(), type.result(), value, result, true);
         return finish(WorkflowFinish.newBuilder(), TurnResult.newBuilder().setReply(result));
       } catch (Throwable e) {
         return fail(unwrap(e));
@@ -187,15 +189,18 @@ public final class WorkflowExecution {
   public <T> T restore(WorkflowRequest.Builder request, Codec<T> codec, Payload value) {
     String name = request.hasSignal() ? request.getSignal().getSignal() : request.getName();
     try {
-      Consumer<String> onRenamed = request.hasSignal()
-          ? onIgnored("the signal \"" + name + "\"")
-          : onRenamed("the stored result of the operation \"" + name + "\"");
-      // A reply often has further fields, and omits empty ones.
-      Consumer<String> onMaybeRenamed = request.hasCall() || request.hasChild() ? onIgnored("the result of a call or a child") : onRenamed;
       if (!(codec instanceof JsonCodec<T> json)) {
         return codec.decode(value);
       }
-      return request.hasStep() ? json.decodeStepResult(value, onRenamed) : json.decodeResult(value, onRenamed, onMaybeRenamed);
+      if (request.hasSignal()) {
+        return json.decodeSignalOrStepResult(value, onIgnored("the signal \"" + name + "\""));
+      }
+      Consumer<String> onRenamed = onRenamed("the stored result of the operation \"" + name + "\"");
+      if (request.hasStep()) {
+        return json.decodeSignalOrStepResult(value, onRenamed);
+      }
+      // A reply often has further fields, and omits empty ones.
+      return json.decodeResult(value, onRenamed, onIgnored("the result of a call or a child"));
     } catch (RuntimeException e) {
       if (request.hasStep()) {
         // A handler would take this exception for a failure of the step, which has succeeded.
@@ -274,8 +279,27 @@ public final class WorkflowExecution {
   /** Warns if a collection in a step's result behaves differently after decoding. */
   <T> void checkCollections(String step, Codec<T> codec, T value, T decoded) {
     if (codec instanceof JsonCodec<T>) {
-      ContainerProperties.report(value, decoded, lost -> requests.scheduler.locked(() -> requests.notices.collectionNotStored(step, lost)));
+      reportCollections("the result of the step \"" + step + "\"", value, decoded, false);
     }
+  }
+
+  /** The same for the input of a child or a restart. */
+  public <T> void checkInput(String subject, Codec<T> codec, T value, Payload payload) {
+    checkSent(subject, codec, value, payload, false);
+  }
+
+  private <T> void checkSent(String subject, Codec<T> codec, T value, Payload payload, boolean isRunResult) {
+    if (codec instanceof JsonCodec<T>) {
+      try {
+        reportCollections(subject, value, codec.decode(payload), isRunResult);
+      } catch (IllegalArgumentException unreadable) {
+        // The receiver gets this error.
+      }
+    }
+  }
+
+  private void reportCollections(String subject, Object value, Object decoded, boolean isRunResult) {
+    ContainerProperties.report(value, decoded, lost -> requests.scheduler.locked(() -> requests.notices.collectionNotStored(subject, lost, isRunResult)));
   }
 
   /** Throws if the current thread runs the body of a step. */

@@ -215,7 +215,7 @@ public final class JsonCodec<T> implements Codec<T> {
   }
 
   /**
-   * Decodes a signal, a checkpoint, or the result of a call or a child. Only a value with unknown fields is inspected further.
+   * Decodes a checkpoint, or the result of a call or a child. Only a value with unknown fields is inspected further.
    *
    * @param payload the bytes
    * @param onRenamed receives the old name of a field that a deploy has probably renamed
@@ -227,25 +227,25 @@ public final class JsonCodec<T> implements Codec<T> {
   }
 
   /**
-   * Decodes the result of a step. After a rollback, old code would lose a new field when it passes the result on.
+   * Decodes a signal or the result of a step. A removed field counts too, because a rollback removes the new fields.
    *
    * @param payload the bytes
    * @param onUnread receives the name of a field that a deploy has renamed or removed
    * @return the value
    */
-  public T decodeStepResult(Payload payload, Consumer<String> onUnread) {
+  public T decodeSignalOrStepResult(Payload payload, Consumer<String> onUnread) {
     return decode(payload, reader, true, onUnread, onUnread);
   }
 
   /**
-   * Decodes the input of a workflow as strictly as an argument, and inspects it like a result.
+   * Decodes the input of a workflow as strictly as an argument, and inspects it like a signal.
    *
    * @param payload the bytes
-   * @param onRenamed receives the old name of a field that a deploy may have renamed
+   * @param onUnread receives the name of a field that the type does not read
    * @return the value
    */
-  public T decodeArgument(Payload payload, Consumer<String> onRenamed) {
-    return decode(payload, arguments, false, onRenamed, onRenamed);
+  public T decodeArgument(Payload payload, Consumer<String> onUnread) {
+    return decode(payload, arguments, true, onUnread, onUnread);
   }
 
   private T decode(Payload payload, ObjectReader with, boolean countsRemoved, Consumer<String> onRenamed, Consumer<String> onMaybeRenamed) {

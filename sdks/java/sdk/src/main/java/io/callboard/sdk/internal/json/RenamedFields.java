@@ -7,8 +7,11 @@ import java.util.Map;
 
 /** Finds the fields of a stored value that a deploy has probably renamed. */
 final class RenamedFields {
-  /** Limits the notices about one value. */
-  private static final int FIELDS_MAX = 32;
+  /**
+   * The number of notices at which the node stops comparing them. With a lower limit, a deploy that reads one more field
+   * would report an unread field for the first time.
+   */
+  private static final int FIELDS_MAX = 256;
 
   private final Map<String, Collection<Object>> unknown;
   private final boolean countsRemoved;
