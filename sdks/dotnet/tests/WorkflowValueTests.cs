@@ -172,6 +172,31 @@ internal static class WorkflowValueTests
         Contains("FIELD_NOT_RESTORED, Message = The signal quote has the field amount", await WarningsOfAsync<Amounts, Cents>());
     }
 
+    public static async Task OnlyARemovedFieldOfASignalWarns()
+    {
+        static async Task<string> WarningsOfAsync<TOld, TNew>()
+        {
+            var isDeployed = false;
+            await using var node = await StartAsync(async (wf, _) =>
+            {
+                await (isDeployed ? (Task)wf.SignalAsync<TNew>("quote") : wf.SignalAsync<TOld>("quote"));
+                await wf.SleepAsync("deploy", Day);
+                return "";
+            });
+            var sent = Enumerable.Range(0, 40).ToDictionary(it => $"extra{it}", object (it) => it);
+            (sent["amount"], sent["firm"]) = (4200, true);
+            await Run(node).SignalAsync("quote", sent);
+            await node.SettleAsync();
+            isDeployed = true;
+            await node.AdvanceAsync(Day);
+            await Run(node).ResultAsync();
+            return await WarningsAsync(node);
+        }
+        Contains("The signal quote has the field amount", await WarningsOfAsync<Quote, Removed>());
+        Equal("", await WarningsOfAsync<Removed, Removed>());
+        Equal("", await WarningsOfAsync<Removed, Added>());
+    }
+
     public static async Task ACaughtErrorOfAStoredResultBlocksTheRun()
     {
         var (isChanged, hasFallenBack) = (false, false);
@@ -221,6 +246,38 @@ internal static class WorkflowValueTests
         Contains("another order in each process", await WarningsOfAsync(ImmutableHashSet.Create("ann", "bob")));
         Equal("", await WarningsOfAsync(ImmutableHashSet.Create(1, 2)));
         Contains("a Boolean that is declared as object", await WarningsOfAsync(new Dictionary<string, object> { ["ok"] = true }));
+    }
+
+    public static async Task AChildOrARestartThatLosesAComparerWarns()
+    {
+        await using var node = await TestNode.StartAsync(new ActorHost().Add<Tags>());
+        async Task<string> WarningsOfAsync(string path)
+        {
+            var run = node.Client.Workflow(Tags.Ref, path);
+            await run.StartAsync([path]);
+            await run.ResultAsync();
+            return string.Concat((await run.StatusAsync()).Warnings);
+        }
+        Contains("The input of the child Tags contains a HashSet", await WarningsOfAsync("input"));
+        Contains("The input of the restart contains a HashSet", await WarningsOfAsync("restart"));
+        Contains("The result of the child Tags contains a HashSet", await WarningsOfAsync("result"));
+        Equal("", await WarningsOfAsync("return"));
+    }
+
+    internal sealed class Tags : Workflow<HashSet<string>, HashSet<string>>
+    {
+        public static readonly WorkflowRef<HashSet<string>, HashSet<string>> Ref = RefOf<Tags>();
+
+        private static HashSet<string> Caseless => new(StringComparer.OrdinalIgnoreCase);
+
+        public override async Task<HashSet<string>> RunAsync(WorkflowContext wf, HashSet<string> input) => input.FirstOrDefault() switch
+        {
+            "input" => await wf.ChildAsync("child", Ref, Caseless),
+            "restart" => await wf.RestartAsync(Ref, Caseless),
+            "result" => await wf.ChildAsync("child", Ref, ["return"]),
+            "return" => Caseless,
+            _ => input,
+        };
     }
 
     public static async Task AGeneratedDefaultOfAnInputOrASignalWarns()

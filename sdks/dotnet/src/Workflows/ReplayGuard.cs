@@ -101,6 +101,11 @@ internal sealed class ReplayGuard(RequestChannel requests, Action<string, Except
 
     public void OnIncompleteResult(string step, string loss) => Warn(FieldNotStored, () => $"The result of the step {step} contains {loss}.");
 
+    public void OnIncompleteInput(string receiver, string loss) => Warn(FieldNotStored, () => $"The input of {receiver} contains {loss}.");
+
+    /// <summary>The node passes this notice on to the run's parents.</summary>
+    public void OnIncompleteRunResult(string workflow, string loss) => Warn("RESULT_NOT_STORED", () => $"The result of the child {workflow} contains {loss}.");
+
     /// <summary>Blocks the run. Callers see notices, so only the log has the exception, which may quote the result.</summary>
     public void OnUnreadableResult(string step, Exception error)
     {

@@ -174,7 +174,12 @@ internal sealed class RequestChannel
                 pending.Outcome.SetResult(response);
             }).WaitAsync(NativeReactionMax);
         }
-        _ = Scheduler.Start(() => pending.Outcome.TrySetResult(response));
+        _ = Scheduler.Start(() =>
+        {
+            // The answer to an idle check may have come between the response's arrival and this point.
+            _mayMiss = false;
+            return pending.Outcome.TrySetResult(response);
+        });
         return Task.CompletedTask;
     }
 

@@ -12,7 +12,7 @@ public abstract class Workflow<TInput, TResult> : Actor, IWorkflow
     Func<WorkflowContext, Task<JsonElement>> IWorkflow.Bind(JsonElement json)
     {
         var input = JsonCodec.Read<TInput>(json, "input");
-        return async wf => JsonCodec.Write(await RunAsync(wf, wf.CheckFields("input", json, input)), typeof(TResult), "result");
+        return async wf => wf.EncodeResult(ActorType.NameOf(GetType()), await RunAsync(wf, wf.CheckFields("input", json, input)));
     }
 }
 
@@ -39,8 +39,8 @@ public sealed class WorkflowAttribute : Attribute
 /// <summary>The name, input type and result type of a workflow, which may be written in any language.</summary>
 public sealed record WorkflowRef<TInput, TResult>(string Name)
 {
-    internal ActorCall<TResult> Call(string? id, string action, TInput input) =>
-        new(new(Name, id), new(action, JsonCodec.Write(input, typeof(TInput), "input")));
+    internal ActorCall<TResult> Call(string? id, string action, TInput input, Action<string>? onLoss = null) =>
+        new(new(Name, id), new(action, JsonCodec.Write(input, typeof(TInput), "input", onLostBehavior: onLoss)));
 }
 
 /// <summary>A value that is absent if a signal did not arrive, or if a compensated operation has no result.</summary>

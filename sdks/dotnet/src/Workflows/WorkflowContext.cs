@@ -3,8 +3,11 @@ namespace Callboard;
 /// <summary>The operations of a run. Each needs a name that is unique within the run.</summary>
 public sealed class WorkflowContext
 {
-    /// <summary>Limits the notices about one value, each of which is an HTTP request.</summary>
-    private const int IgnoredFieldsMax = 32;
+    /// <summary>
+    /// The number of notices at which the node stops comparing them. With a lower limit, a deploy that reads one more field would report an
+    /// unread field for the first time.
+    /// </summary>
+    private const int IgnoredFieldsMax = 256;
 
     // The awaits in this class stay on the execution's scheduler, which keeps parallel branches in the node's order.
     private readonly Execution _execution;
@@ -105,7 +108,7 @@ public sealed class WorkflowContext
     /// <summary>Starts a child run, and returns its result. By default, the node chooses its id.</summary>
     public Task<TResult> ChildAsync<TInput, TResult>(
         string name, WorkflowRef<TInput, TResult> workflow, TInput input, string? id = null, Func<Maybe<TResult>, ActorCall?>? undo = null) =>
-        InvokeAsync(name, "child", workflow.Call(id, "", input), undo);
+        InvokeAsync(name, "child", workflow.Call(id, "", input, loss => _execution.Requests.Guard.OnIncompleteInput($"the child {workflow.Name}", loss)), undo);
 
     /// <summary>Returns the first branch that ends, and stops the others. Each branch must use the handle that it receives.</summary>
     public async Task<(string Winner, T Value)> RaceAsync<T>(string name, params IEnumerable<(string Name, Func<WorkflowContext, Task<T>> Run)> branches)
@@ -148,15 +151,19 @@ public sealed class WorkflowContext
     /// <summary>Starts the function of this run's workflow again, with a new input and an empty journal. The task never succeeds.</summary>
     public async Task<TResult> RestartAsync<TInput, TResult>(WorkflowRef<TInput, TResult> workflow, TInput input)
     {
-        var restart = new { Argument = _execution.Checked(workflow.Call(Id, "", input).Invocation.Argument) };
+        var call = workflow.Call(Id, "", input, loss => _execution.Requests.Guard.OnIncompleteInput("the restart", loss));
+        var restart = new { Argument = _execution.Checked(call.Invocation.Argument) };
         await _execution.RequestAsync(NewOperation("", "restart", restart) with { Name = "" });
         throw new InvalidOperationException("The node did not restart the run.");
     }
 
-    /// <summary>Reports a field of an input or a signal that may have been renamed, or for which its class has generated a value.</summary>
+    internal JsonElement EncodeResult<T>(string workflow, T result) =>
+        JsonCodec.Write(result, typeof(T), "result", onLostBehavior: loss => _execution.Requests.Guard.OnIncompleteRunResult(workflow, loss));
+
+    /// <summary>Reports a field of an input or a signal that its type does not read, or for which its class has generated a value.</summary>
     internal T CheckFields<T>(string subject, JsonElement sent, T value)
     {
-        foreach (var ignored in RenamedFields.Find(sent, typeof(T)).Take(IgnoredFieldsMax))
+        foreach (var ignored in RenamedFields.Find(sent, typeof(T), Lacking.Nothing).Distinct().Take(IgnoredFieldsMax))
         {
             _execution.Requests.Guard.OnIgnoredField(subject, ignored);
         }
@@ -197,7 +204,7 @@ public sealed class WorkflowContext
             guard.OnRenamedField($"stored result of the operation {name}", field);
         }
         // A reply often has further fields, and omits empty ones.
-        foreach (var ignored in kind is "call" or "child" ? RenamedFields.Find(stored, typeof(T)).Take(IgnoredFieldsMax) : [])
+        foreach (var ignored in kind is "call" or "child" ? RenamedFields.Find(stored, typeof(T)).Distinct().Take(IgnoredFieldsMax) : [])
         {
             guard.OnIgnoredField("result of a call or a child", ignored);
         }
