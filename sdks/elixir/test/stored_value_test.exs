@@ -19,6 +19,13 @@ defmodule Callboard.StoredValueTest do
     def run(wf, "typed pairs"),
       do: inspect(step!(wf, :rank, fn -> @ranking end, as: {:ordered_map, :string, :integer}))
 
+    def run(wf, "keys in a step"), do: step!(wf, :poll, fn -> run(wf, "keys") end)
+    def run(wf, "keys in an input"), do: child!(wf, :poll, Flow, run(wf, "keys"))
+    def run(wf, "keys in a result"), do: child!(wf, :poll, Flow, "keys")
+    def run(wf, "keys in a restart"), do: restart!(wf, run(wf, "keys"))
+    def run(_wf, "keys"), do: %{done: %{7 => true}}
+    def run(_wf, %{"done" => done}), do: done
+
     def run(wf, "refuse"), do: step!(wf, :pay, fn -> refuse() end)
 
     def run(_wf, "fare"), do: struct(Fare)
@@ -202,6 +209,22 @@ defmodule Callboard.StoredValueTest do
 
     assert Run.run({Flow, "list"}, "typed pairs") == {:ok, ~s([{"zed", 9}, {"amy", 5}])}
     assert warnings({Flow, "list"}) == []
+  end
+
+  test "integer keys cause a warning in the run that loses them" do
+    for {input, subject} <- [
+          {"keys in a step", ~s(the result of the step "poll")},
+          {"keys in an input", "the input of the child Flow"},
+          {"keys in a result", "the result of the child Flow"},
+          {"keys in a restart", "the input of the restart"}
+        ] do
+      assert {:ok, _result} = Run.run({Flow, input}, input)
+      assert [{"FIELD_NOT_STORED", message}] = warnings({Flow, input})
+      assert message =~ "#{subject} has a map whose integer keys"
+    end
+
+    assert {:ok, _result} = Run.run({Flow, "keys"}, "keys")
+    assert warnings({Flow, "keys"}) == []
   end
 
   # Changes the fields of a module while a run waits, and returns the run's warnings.

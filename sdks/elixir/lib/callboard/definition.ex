@@ -94,6 +94,9 @@ defmodule Callboard.Definition do
   def value_type(name) when is_binary(name), do: nil
   def value_type(module), do: options(module)[:values]
 
+  @spec input_type(module()) :: Callboard.Struct.type() | nil
+  def input_type(module), do: options(module)[:input]
+
   @spec reply_type(module() | String.t(), String.t()) :: Callboard.Struct.type() | nil
   def reply_type(name, _action) when is_binary(name), do: nil
 

@@ -16,7 +16,7 @@ defmodule Callboard.Turn do
     Workflow
   }
 
-  alias Callboard.Workflow.{Execution, Outcome, StepResult}
+  alias Callboard.Workflow.{Execution, Outcome, StepResult, UntypedValue}
 
   @text_limit 8_000
 
@@ -86,14 +86,16 @@ defmodule Callboard.Turn do
     wf = %{
       wf
       | callback_url: turn["callback_url"],
+        input_type: types.argument,
         current_proxy?: is_map_key(limits, "protocol_minor")
     }
 
-    dump = &Outcome.dump!(Outcome.unwrap_result!(&1), "result", types.reply, limit)
-
     run = fn input ->
       StepResult.check_sent(wf, "the input", turn["argument"], types.argument)
-      dump.(type.module.run(wf, input))
+      result = Outcome.unwrap_result!(type.module.run(wf, input))
+      json = Outcome.dump!(result, "result", types.reply, limit)
+      UntypedValue.check_result(wf, turn["actor"]["type"], result, types.reply)
+      json
     end
 
     with {:ok, input} <- read_argument(types, turn),

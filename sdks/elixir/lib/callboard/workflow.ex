@@ -18,7 +18,7 @@ defmodule Callboard.Workflow do
 
   alias Callboard.{Definition, JSON, Milliseconds, Request, ResumableStream, StreamWriter}
   alias Callboard.Workflow.{Arguments, Attempt, Captured, Checkpoint, Execution}
-  alias Callboard.Workflow.{Outcome, Race, SharedState, StepResult, Undo}
+  alias Callboard.Workflow.{Outcome, Race, SharedState, StepResult, Undo, UntypedValue}
 
   @shutdown 5_000
   @status_bytes_max 16 * 1024
@@ -29,6 +29,7 @@ defmodule Callboard.Workflow do
     :id,
     :execution,
     :callback_url,
+    :input_type,
     :value_bytes_max,
     :current_proxy?,
     prefix: "",
@@ -193,6 +194,11 @@ defmodule Callboard.Workflow do
   def child!(wf, name, workflow, input, opts \\ []) do
     {id, opts} = Keyword.pop(opts, :id)
     child = %{type: Definition.name(workflow), key: id, argument: JSON.dump!(input, "input")}
+    subject = "the input of the child #{child.type}"
+    # The types of another application's workflow are unknown.
+    if is_atom(workflow),
+      do: UntypedValue.check(wf, subject, input, Definition.input_type(workflow))
+
     opts = Request.with_reply_type(opts, workflow, :result)
     send_call!(wf, name, :child, child, opts, foreign?: is_binary(workflow))
   end
@@ -240,8 +246,9 @@ defmodule Callboard.Workflow do
   @doc "Starts the function again with a new input and an empty journal. It does not return."
   @spec restart!(t(), term()) :: :ok
   def restart!(wf, input) do
-    input = Outcome.dump!(input, "input", :message, wf.value_bytes_max)
-    wait!(%{wf | prefix: ""}, "", %{restart: %{argument: input}})
+    json = Outcome.dump!(input, "input", :message, wf.value_bytes_max)
+    UntypedValue.check(wf, "the input of the restart", input, wf.input_type)
+    wait!(%{wf | prefix: ""}, "", %{restart: %{argument: json}})
   end
 
   @doc "Returns a handle that prefixes the names of its operations."
@@ -285,7 +292,7 @@ defmodule Callboard.Workflow do
 
   defp run_body(wf, name, body, arguments, type) do
     value = Outcome.unwrap!(invoke(body, arguments))
-    StepResult.check_returned(wf, name, value, type)
+    UntypedValue.check(wf, "the result of the step #{inspect(name)}", value, type)
     StreamWriter.close_all!()
     {:ok, value}
   end

@@ -36,21 +36,6 @@ defmodule Callboard.Workflow.StepResult do
       value
   end
 
-  @doc "Checks the value that the body of `step` has returned."
-  @spec check_returned(Workflow.t(), String.t(), term(), Struct.type() | nil) :: :ok
-  def check_returned(wf, step, value, type) do
-    if type == nil and pairs?(value) do
-      message =
-        "the result of the step #{inspect(step)} has a list of pairs, which the function " <>
-          "receives as a map without an order; return a map, or declare a type such as " <>
-          "`as: {:ordered_map, :string, :any}`"
-
-      Execution.warn(wf, "FIELD_NOT_STORED", message)
-    end
-
-    :ok
-  end
-
   @doc "Checks the stored JSON tree against the type that the current code declares."
   @spec check_stored(Workflow.t(), String.t(), term(), Struct.type() | nil) :: :ok
   def check_stored(wf, operation, json, type) do
@@ -89,11 +74,6 @@ defmodule Callboard.Workflow.StepResult do
     message = "#{finding}; if a deploy has changed that type, the run may have taken another path"
     Execution.warn(wf, "VALUE_NOT_RESTORED", message)
   end
-
-  defp pairs?([{_key, _value} | _]), do: true
-  defp pairs?([head | tail]), do: pairs?(head) or pairs?(tail)
-  defp pairs?(map) when is_non_struct_map(map), do: pairs?(Map.values(map))
-  defp pairs?(_value), do: false
 
   defp undeclared({:optional, type}, json), do: undeclared(type, json)
 

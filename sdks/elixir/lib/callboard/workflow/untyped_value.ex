@@ -1,0 +1,40 @@
+defmodule Callboard.Workflow.UntypedValue do
+  @moduledoc false
+  # Reports a value without a declared type that its receiver could misread without an error.
+
+  alias Callboard.{Struct, Workflow}
+  alias Callboard.Workflow.Execution
+
+  @doc "Checks a step's result, or the input of a child or a restart."
+  @spec check(Workflow.t(), String.t(), term(), Struct.type() | nil) :: :ok
+  def check(wf, subject, value, type), do: report(wf, "FIELD_NOT_STORED", subject, value, type)
+
+  @doc "Checks the function's result. The node warns the run's parents."
+  @spec check_result(Workflow.t(), String.t(), term(), Struct.type() | nil) :: :ok
+  def check_result(wf, workflow, value, type),
+    do: report(wf, "RESULT_NOT_STORED", "the result of the child #{workflow}", value, type)
+
+  defp report(wf, reason, subject, value, type) do
+    loss = if type in [nil, :any], do: loss(value)
+    if loss, do: Execution.warn(wf, reason, "#{subject} #{loss}")
+    :ok
+  end
+
+  defp loss([{_key, _value} | _]) do
+    "has a list of pairs, which is read as a map without an order; use a map, or declare a " <>
+      "type such as `{:ordered_map, :string, :any}`"
+  end
+
+  defp loss([head | tail]), do: loss(head) || loss(tail)
+
+  defp loss(map) when is_non_struct_map(map) do
+    if Enum.any?(map, fn {key, _value} -> is_integer(key) end) do
+      "has a map whose integer keys are read as strings; use strings, or declare a type such " <>
+        "as `{:map, :integer, :any}`"
+    else
+      loss(Map.values(map))
+    end
+  end
+
+  defp loss(_value), do: nil
+end
