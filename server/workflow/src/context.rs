@@ -6,7 +6,7 @@ use callboard_types::Tick;
 
 use crate::{
     journal::Entry,
-    message::{Message, Outgoing},
+    message::{Message, Outgoing, Waiter},
     state::Status,
     value::{Address, Failure},
 };
@@ -133,5 +133,12 @@ impl Context<'_> {
 
     pub(crate) fn send(&mut self, target: Address, message: &Message) {
         self.changes.calls.push(message.to(target));
+    }
+
+    /// Sends a message that only leads to warnings. It is dropped while a node may be unable to read it.
+    pub(crate) fn notify(&mut self, parent: &Waiter, message: &Message) {
+        if !self.has_old_nodes {
+            self.send(parent.actor.clone(), message);
+        }
     }
 }

@@ -253,11 +253,8 @@ pub(super) fn update_parents(cx: &mut Context<'_>, state: &mut RunState) {
 }
 
 fn tell_parents(cx: &mut Context<'_>, state: &RunState, delay_ms: i64) {
-    if cx.has_old_nodes {
-        return;
-    }
     for parent in &state.parents {
-        cx.send(parent.actor.clone(), &Message::Delayed(parent.ticket.clone(), delay_ms));
+        cx.notify(parent, &Message::Delayed(parent.ticket.clone(), delay_ms));
     }
 }
 

@@ -105,12 +105,9 @@ pub(super) fn warn(cx: &mut Context<'_>, state: &mut RunState, reason: &str, mes
 
 /// Any other caller expects plain JSON, so a run without a parent needs no warning.
 pub(super) fn warn_parents_of_result(cx: &mut Context<'_>, state: &RunState, text: String) {
-    if cx.has_old_nodes {
-        return;
-    }
     let message = Message::Warning("FIELD_NOT_STORED".into(), shortened(text, NOTICE_BYTES_MAX));
     for parent in &state.parents {
-        cx.send(parent.actor.clone(), &message);
+        cx.notify(parent, &message);
     }
 }
 

@@ -91,13 +91,13 @@ fn on_grant(cx: &mut Context<'_>, state: &mut RunState, permit: Waiter) {
 
 /// A parent that chooses the id of a finished run may expect it to run again.
 fn warn_of_reuse(cx: &mut Context<'_>, state: &RunState, parent: &Waiter) {
-    if state.status.is_finished() && !state.parents.contains(parent) && !cx.has_old_nodes {
+    if state.status.is_finished() && !state.parents.contains(parent) {
         let [_, workflow, id] = cx.actor;
         let text = format!(
             "the child {workflow}/{id} had already finished, so it has not run again, and has returned its stored outcome. \
              For a new run, use another id, or let the node choose one"
         );
-        cx.send(parent.actor.clone(), &Message::Warning("CHILD_REUSED".into(), text));
+        cx.notify(parent, &Message::Warning("CHILD_REUSED".into(), text));
     }
 }
 
