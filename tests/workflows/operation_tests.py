@@ -13,6 +13,7 @@ from programs import (
     child,
     limit,
     parallel,
+    restart,
     signal,
     sleep,
     step,
@@ -169,6 +170,17 @@ def test_access_rules_name_each_action(own, tmp_path):
         line = f"--server {own.node.address} schedule create {action} Script/r {action} --every 1d"
         created = processes.run(*line.split(), env={"CALLBOARD_TOKEN": secret})
         assert (created.returncode == 0) == (action == "start"), created.stderr
+
+
+def test_a_restart_returns_a_run_to_its_assigned_version(own):
+    own.use(EphemeralNode())
+    code = version(v1=[step("old", value=1)], v2=[step("new", value=2)])
+    run = own.start(code, signal("go"), restart(code)).suspends("go")
+    own.deploy("v1", "v2")
+    own.cli("rollout", "set", "Script", "v2=100")
+    run.signal("go")
+    assert run.result() == [[2]]
+    assert run.names() == ["old", "new"]
 
 
 def test_a_rollout_assigns_runs_and_old_runs_fall_back_to_their_version(own):

@@ -92,6 +92,8 @@ pub struct Changes {
     pub frames: Vec<Frame>,
     /// True if the next execution should use a host of another version.
     pub avoid_host: bool,
+    /// True if the run has restarted, so that the journal no longer ties it to a version.
+    pub has_restarted: bool,
     /// The problem with which the execution has ended.
     pub problem: Option<Box<Failure>>,
     /// The events to count in the metrics.

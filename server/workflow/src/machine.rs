@@ -498,6 +498,7 @@ impl Run {
         let is_idle = state.cancelled && !history.signals.has_delivered();
         state.cancelled_restarts = if is_idle { state.cancelled_restarts + 1 } else { 0 };
         lifecycle::forget_journal(cx, state);
+        cx.changes.has_restarted = true;
         dropped_fields::check(cx, state, self.build, [&history.input, &input]);
         let delay_ms = delay::between(history.resumed_at, cx.now.wall);
         self.begin_journal(cx, input, history.metadata, delay_ms);

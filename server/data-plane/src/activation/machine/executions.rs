@@ -114,6 +114,8 @@ impl Activation {
         let Some(actor) = self.built_in.workflow_mut() else { return false };
         if let Some(host) = actor.host.as_ref().filter(|_| changes.avoid_host) {
             self.avoided_session = host.id;
+        } else if changes.has_restarted {
+            self.avoided_session = SessionId::default();
         }
         let is_active = actor.run().is_some_and(|run| run.state().active);
         let wake_at = actor.run().map_or(Tick::NEVER, |run| run.next_wake(env.now));
