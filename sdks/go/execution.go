@@ -64,8 +64,9 @@ type turnOutcome struct {
 type compensation func(*hostv1.UndoOperation) error
 
 type workflowRunner[In, Out any] struct {
-	function func(*Workflow, In) (Out, error)
-	findings func() sourcecheck.Findings
+	function  func(*Workflow, In) (Out, error)
+	findings  func() sourcecheck.Findings
+	hasSource bool
 }
 
 func (r workflowRunner[In, Out]) commit() {}
@@ -83,6 +84,10 @@ func (r workflowRunner[In, Out]) run(t *turn) (*hostv1.TurnResult, error) {
 	context.AfterFunc(t.Context, x.close)
 	root := new(branches.Branch)
 	call := func() (*Payload, error) {
+		if !r.hasSource && t.frame.Execution.GetAlwaysReplays() {
+			x.warn(branches.SourceNotChecked, "the host cannot check what the steps capture, because it lacks its source; "+
+				"build it on this machine, without -trimpath")
+		}
 		x.reportFields(branches.FieldIgnored, "the input", renamedFields[In](t.frame.Payload, exactjson.LacksNothing))
 		out, err := r.function(&Workflow{execution: x, branch: root}, in)
 		if err != nil {

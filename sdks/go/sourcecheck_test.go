@@ -1,10 +1,15 @@
 package callboard_test
 
 import (
+	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"io"
+	"log/slog"
 	"maps"
 	"math/rand/v2"
+	"os"
 	"slices"
 	"sort"
 	"strings"
@@ -13,6 +18,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"google.golang.org/grpc/codes"
 
 	"callboard.invalid/callboard"
 	"callboard.invalid/callboard/callboardtest"
@@ -122,6 +128,46 @@ var lostAssignments = map[string]sourceCase{
 		_ = inStep(wf, "price", func() { service.price(own) })
 		return send(wf, "charge", own.Total)
 	}},
+	"a table of steps": {`assigns the variable "total"`, func(wf *workflow, _ basket) error {
+		var total int
+		bodies := []func(*stepContext) (none, error){func(*stepContext) (none, error) { total = 42; return none{}, nil }}
+		for _, body := range bodies {
+			_, _ = callboard.Step(wf, "price", body)
+		}
+		return send(wf, "charge", total)
+	}},
+	"a table of plain functions": {`assigns the variable "total"`, func(wf *workflow, _ basket) error {
+		var total int
+		stages := []struct{ do func(int) bool }{{do: func(n int) bool { total = n; return true }}}
+		_, _ = callboard.Step(wf, "price", func(*stepContext) (bool, error) { return stages[0].do(42), nil })
+		return send(wf, "charge", total)
+	}},
+	"a local helper that starts the step": {`assigns the variable "total"`, func(wf *workflow, _ basket) error {
+		activity := func(name string, body func(context.Context)) {
+			_, _ = callboard.Step(wf, name, func(ctx *stepContext) (none, error) { body(ctx); return none{}, nil })
+		}
+		var total int
+		activity("price", func(context.Context) { total = 42 })
+		return send(wf, "charge", total)
+	}},
+	"an own object in an interface": {`assigns the variable "pricer"`, func(wf *workflow, _ basket) error {
+		own := new(basket)
+		var pricer interface {
+			addUp(*stepContext) (none, error)
+		} = own
+		_, _ = callboard.Step(wf, "price", func(ctx *stepContext) (none, error) { return pricer.addUp(ctx) })
+		return send(wf, "charge", own.Total)
+	}},
+	"a channel": {`assigns the variable "totals"`, func(wf *workflow, _ basket) error {
+		totals := make(chan int, 1)
+		_ = inStep(wf, "price", func() { totals <- 42 })
+		return send(wf, "charge", len(totals))
+	}},
+	"a semaphore": {"", func(wf *workflow, _ basket) error {
+		slots := make(chan struct{}, 2)
+		_ = inStep(wf, "a", func() { slots <- struct{}{}; <-slots })
+		return inStep(wf, "b", func() { slots <- struct{}{}; <-slots })
+	}},
 	"an element that only the step uses": {"", func(wf *workflow, _ basket) error {
 		baskets := []*basket{{}}
 		for _, it := range baskets {
@@ -182,6 +228,35 @@ var unstableValues = map[string]sourceCase{
 	"keys from a helper": {"depends on the order of the map", func(wf *workflow, in basket) error {
 		return send(wf, "first", in.items()[0])
 	}},
+	"a condition on the clock": {"NATIVE_CLOCK the condition at", func(wf *workflow, _ basket) error {
+		began := time.Now()
+		_ = send(wf, "ask", nil)
+		if time.Since(began) > time.Hour {
+			return send(wf, "escalate", nil)
+		}
+		return nil
+	}},
+	"a random case": {"NATIVE_RANDOM the condition at", func(wf *workflow, _ basket) error {
+		route := "sea"
+		switch {
+		case rand.IntN(2) == 0:
+			route = "air"
+		}
+		return send(wf, "ship", route)
+	}},
+	"a result from the clock": {"NATIVE_CLOCK the result at", func(wf *workflow, _ basket) error {
+		measure := func() time.Duration { began := time.Now(); _ = send(wf, "ask", nil); return time.Since(began) }
+		measure()
+		return nil
+	}},
+	"a condition for a log": {"", func(wf *workflow, _ basket) error {
+		began := time.Now()
+		err := send(wf, "ask", nil)
+		if took := time.Since(began); took > time.Hour {
+			slog.Warn("slow", "took", took)
+		}
+		return err
+	}},
 	"branches of a race from a map": {"", func(wf *workflow, in basket) error {
 		offers := map[string]func(*workflow) (none, error){}
 		for item := range in.Prices {
@@ -223,9 +298,88 @@ var unstableValues = map[string]sourceCase{
 	}},
 }
 
+var once = callboard.StepOptions[none]{Retry: callboard.RetryPolicy{Attempts: 1}}
+
+func findNothing(*stepContext) (none, error) { return none{}, errGone }
+
+type review struct {
+	Violations []string
+	Allowed    []string `json:",omitempty"`
+	Tags       map[string]string
+}
+
+func inspect(*stepContext) (review, error) { return review{Allowed: []string{}}, nil }
+
+var testsOfOutcomes = map[string]sourceCase{
+	"an error and ==": {"ERROR_NOT_RESTORED the test for errGone at", func(wf *workflow, _ basket) error {
+		if _, err := callboard.StepWith(wf, "find", once, findNothing); err == errGone {
+			return err
+		}
+		return nil
+	}},
+	"an error and a type switch": {"the test for httpError at", func(wf *workflow, _ basket) error {
+		_, err := callboard.StepWith(wf, "find", once, findNothing)
+		switch err.(type) {
+		case httpError:
+			return err
+		}
+		return nil
+	}},
+	"an error and os.IsNotExist": {"the test for os.IsNotExist at", func(wf *workflow, _ basket) error {
+		_, err := callboard.StepWith(wf, "find", once, findNothing)
+		return send(wf, "report", os.IsNotExist(err))
+	}},
+	"tests that can be true": {"", func(wf *workflow, _ basket) error {
+		_, err := callboard.StepWith(wf, "find", once, findNothing)
+		_, isFailure := err.(*callboard.Error)
+		_ = send(wf, "report", []bool{isFailure, err != nil, err == callboard.ErrSuspended, errors.Is(err, errGone)})
+		_, err = strings.NewReader("").ReadByte()
+		return send(wf, "end", err == io.EOF)
+	}},
+	"a map and nil": {"FIELD_NOT_STORED found.Tags is compared with nil", func(wf *workflow, _ basket) error {
+		found, _ := callboard.Step(wf, "inspect", inspect)
+		return send(wf, "report", found.Tags != nil)
+	}},
+	"an omitted slice and nil": {"found.Allowed is compared with nil", func(wf *workflow, _ basket) error {
+		found, _ := callboard.Step(wf, "inspect", inspect)
+		return send(wf, "report", found.Allowed == nil)
+	}},
+	"a nil slice stays nil": {"", func(wf *workflow, _ basket) error {
+		found, err := callboard.Step(wf, "inspect", inspect)
+		if found.Tags == nil {
+			found.Tags = map[string]string{}
+		}
+		if again, _ := callboard.Step(wf, "again", inspect); again.Violations != nil {
+			return callboard.Errorf(codes.Internal, "NOT_NIL", "the slice has become empty")
+		}
+		return err
+	}},
+}
+
+var restarts = map[string]sourceCase{
+	"a deferred step": {"STEP_NOT_AWAITED the operation that is deferred at", func(wf *workflow, in basket) error {
+		if in.Total > 0 {
+			return nil
+		}
+		defer func() { _ = send(wf.Shielded(), "unlock", nil) }()
+		return wf.Restart(basket{Total: 1})
+	}},
+	"a deferred step that has run": {"", func(wf *workflow, in basket) error {
+		if in.Total > 0 {
+			return nil
+		}
+		_ = wf.Limit("slot", callboard.Limit{Key: "slot", Concurrency: 1})
+		defer wf.Release("slot")
+		func() { defer func() { _ = send(wf.Shielded(), "unlock", nil) }() }()
+		return wf.Restart(basket{Total: 1})
+	}},
+}
+
 func TestTheFirstExecutionWarnsOfWhatAStepCaptures(t *testing.T) {
 	cases := maps.Clone(lostAssignments)
 	maps.Copy(cases, unstableValues)
+	maps.Copy(cases, testsOfOutcomes)
+	maps.Copy(cases, restarts)
 	flow := callboard.NewWorkflow[basket, none]("Flow")
 	node := callboardtest.Start(t, flow.Define(func(wf *workflow, in basket) (none, error) { return none{}, cases[wf.ID()].run(wf, in) }))
 	for name, it := range cases {

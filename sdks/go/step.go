@@ -31,12 +31,12 @@ type StepContext struct {
 // Heartbeat records the step's progress, in at most 16 KiB. The next attempt reads it with [Checkpoint].
 // An error gives the run a warning, and the host logs the first one of each attempt.
 func (c *StepContext) Heartbeat(checkpoint any) error {
-	payload, err := encodeStored("checkpoint", checkpoint, smallValueBytesMax)
+	payload, err := encodeStored("checkpoint", checkpoint, exactjson.MarshalOwn, smallValueBytesMax)
 	if err == nil && c.updates != nil {
 		keepZones(payload, checkpoint, reflect.TypeOf(checkpoint), smallValueBytesMax)
 		c.updates.SetCheckpoint(payload)
-		if value := reflect.ValueOf(checkpoint); value.IsValid() && mediaType(payload) == mediaJSON && !exactjson.KeepsTypes(value) {
-			c.attempt.warnOfCheckpoint(branches.FieldNotStored, lostType)
+		if loss := describeStoredLoss(payload, reflect.ValueOf(checkpoint)); loss != "" {
+			c.attempt.warnOfCheckpoint(branches.FieldNotStored, loss)
 		}
 	} else if err != nil && c.attempt != nil {
 		c.attempt.reportRejected(err)
@@ -137,7 +137,7 @@ func newStep[T any](x *execution, settings *hostv1.StepOperation, body func(*Ste
 		if err != nil {
 			return nil, err
 		}
-		payload, err := encodeStored("result", value, x.turn.executor.limits.GetPayloadBytesMax())
+		payload, err := encodeStored("result", value, exactjson.MarshalOwn, x.turn.executor.limits.GetPayloadBytesMax())
 		if err == nil {
 			keepZones(payload, value, reflect.TypeFor[T](), x.turn.executor.limits.GetPayloadBytesMax())
 			_, err = decodeStored[T]("result", payload) // a stored result that cannot be read could not be replaced
@@ -145,8 +145,8 @@ func newStep[T any](x *execution, settings *hostv1.StepOperation, body func(*Ste
 		if err != nil {
 			return invalidResult(err), nil
 		}
-		if mediaType(payload) == mediaJSON && !exactjson.KeepsTypes(reflect.ValueOf(&value).Elem()) {
-			x.warn(branches.FieldNotStored, fmt.Sprintf("the result of the step %q %s", request.Name, lostType))
+		if loss := describeStoredLoss(payload, reflect.ValueOf(&value).Elem()); loss != "" {
+			x.warn(branches.FieldNotStored, fmt.Sprintf("the result of the step %q %s", request.Name, loss))
 		}
 		return &hostv1.StepReport{Outcome: &hostv1.StepReport_Value{Value: payload}}, nil
 	}}

@@ -175,6 +175,20 @@ func TestOnlyACheckpointThatLosesATypeWarns(t *testing.T) {
 	failsWith(t, warnings(t, node), `FIELD_NOT_STORED the checkpoint of the step "copy3" has a value in an interface`)
 }
 
+func TestOnlyAFloatThatLosesItsPrecisionWarns(t *testing.T) {
+	node := startRun(t, callboardtest.Options{}, func(wf *workflow, _ string) (string, error) {
+		for _, bits := range []uint{64, 200} {
+			half := func(*stepContext) (*big.Float, error) { return big.NewFloat(0.5).SetPrec(bits), nil }
+			if _, err := callboard.Step(wf, fmt.Sprint(bits), half); err != nil {
+				return "", err
+			}
+		}
+		return "", nil
+	})
+	runResult(t, node)
+	failsWith(t, warnings(t, node), `FIELD_NOT_STORED the result of the step "200" has a big.Float`)
+}
+
 func TestOnlyAResultThatLosesATypeWarns(t *testing.T) {
 	node := startRun(t, alwaysReplay, func(wf *workflow, _ string) (string, error) {
 		for i, value := range []any{"text", []any{true, nil}, 3} {

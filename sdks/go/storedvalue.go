@@ -26,13 +26,11 @@ const (
 	zonesParameter = "; zones="
 	// contentTypeBytesMax is the node's limit. It holds the locations of about 600 times.
 	contentTypeBytesMax = 4 << 10
-
-	lostType = "has a value in an interface that is read back as another type, such as an int as a json.Number; use a typed field"
 )
 
 // encodeStored encodes a step's result, a checkpoint or a custom status. Unlike encode, it keeps nil messages, and
 // writes the messages inside other values as ProtoJSON. Its error is never an *Error, which would fail the run.
-func encodeStored(root string, value any, bytesMax uint32) (payload *Payload, err error) {
+func encodeStored(root string, value any, marshal func(string, any) ([]byte, error), bytesMax uint32) (payload *Payload, err error) {
 	switch typed := value.(type) {
 	case nil, None, *Payload:
 		payload, err = encode(root, value)
@@ -43,7 +41,7 @@ func encodeStored(root string, value any, bytesMax uint32) (payload *Payload, er
 		}
 	default:
 		payload = &Payload{ContentType: mediaJSON}
-		payload.Data, err = exactjson.MarshalWithMessages(root, value)
+		payload.Data, err = marshal(root, value)
 	}
 	if e := checkSize(root, len(payload.GetData()), bytesMax); e != nil {
 		return nil, errors.New(e.Message)
@@ -157,14 +155,22 @@ func (x *execution) reportFields(reason, subject string, fields []string) {
 	}
 }
 
+// describeStoredLoss describes what a payload of encodeStored lacks, or returns an empty text.
+func describeStoredLoss(payload *Payload, value reflect.Value) string {
+	if !value.IsValid() || mediaType(payload) != mediaJSON {
+		return ""
+	}
+	return exactjson.DescribeLoss(value)
+}
+
 // reportLoss warns if the receiver of an input or a result will get another value. Any caller can start a run and read
 // its result, so these are plain JSON.
 func (x *execution) reportLoss(reason, subject string, payload *Payload, value reflect.Value) {
 	if !value.IsValid() || payload.GetContentType() != mediaJSON || value.Type() == reflect.TypeFor[*Payload]() {
 		return
 	}
-	if !exactjson.KeepsTypes(value) {
-		x.warn(reason, subject+" "+lostType)
+	if loss := exactjson.DescribeLoss(value); loss != "" {
+		x.warn(reason, subject+" "+loss)
 	} else if zone := exactjson.LostZone(payload.Data, value.Interface()); zone != "" {
 		x.warn(reason, fmt.Sprintf("%s loses the location %s of a time, except for its offset; send the time in UTC, and "+
 			"the location's name in another field", subject, zone))

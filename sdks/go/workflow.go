@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"callboard.invalid/callboard/internal/branches"
+	"callboard.invalid/callboard/internal/exactjson"
 	"callboard.invalid/callboard/internal/goroutines"
 	"callboard.invalid/callboard/pb/hostv1"
 )
@@ -54,7 +55,7 @@ func (wf *Workflow) WithContext(ctx context.Context) *Workflow {
 
 // SetStatus sets the run's custom status, of at most 16 KiB. Callers read it with a [CustomStatus]. nil clears it.
 func (wf *Workflow) SetStatus(value any) error {
-	payload, err := encodeStored("status", value, smallValueBytesMax)
+	payload, err := encodeStored("status", value, exactjson.MarshalWithMessages, smallValueBytesMax)
 	if err != nil {
 		return err
 	}

@@ -177,7 +177,8 @@ func (w *WorkflowType[In, Out]) register(r *registry) error {
 		r.withStreams = append(r.withStreams, w.name)
 	}
 	r.workflows = append(r.workflows, w.name)
-	run := workflowRunner[In, Out]{w.function, sync.OnceValue(func() sourcecheck.Findings { return sourcecheck.Check(w.sources) })}
+	findings := sync.OnceValue(func() sourcecheck.Findings { return sourcecheck.Check(w.sources) })
+	run := workflowRunner[In, Out]{w.function, findings, sourcecheck.HasSource(w.sources)}
 	put(&r.runners, w.name, func(*Payload) runner { return run })
 	return nil
 }

@@ -10,6 +10,10 @@ import (
 const (
 	ForeignWait       = "FOREIGN_WAIT"
 	NativeConcurrency = "NATIVE_CONCURRENCY"
+	NativeClock       = "NATIVE_CLOCK"
+	NativeRandom      = "NATIVE_RANDOM"
+	StepNotAwaited    = "STEP_NOT_AWAITED"
+	SourceNotChecked  = "SOURCE_NOT_CHECKED"
 	OverlappingWaits  = "OVERLAPPING_WAITS"
 	OuterHandle       = "OUTER_HANDLE"
 	UnreadException   = "UNREAD_EXCEPTION"

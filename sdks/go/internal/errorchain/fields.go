@@ -78,7 +78,7 @@ func isStoredExactly(field reflect.Value) bool {
 	case **http.Request, **http.Response:
 		return false
 	}
-	return exactjson.KeepsTypes(field)
+	return exactjson.DescribeLoss(field) == ""
 }
 
 func encodeField(field reflect.Value) ([]byte, error) {

@@ -3,6 +3,8 @@ package exactjson
 import (
 	"bytes"
 	stdjson "encoding/json"
+	"errors"
+	"math/big"
 	"reflect"
 	"slices"
 	"time"
@@ -17,7 +19,7 @@ type completeness struct {
 	neverRead     bool
 	protoJSON     bool // messages are written as ProtoJSON
 	errorsAsText  bool // errors are written without their fields
-	exactTypes    bool // an interface may hold only untypedValues
+	exactTypes    bool // an interface may hold only untypedValues, and a big.Float must keep its precision
 }
 
 // untypedValues are the types that the decoder puts into an interface.
@@ -25,9 +27,21 @@ var untypedValues = []reflect.Type{
 	reflect.TypeFor[string](), reflect.TypeFor[bool](), reflect.TypeFor[stdjson.Number](), reflect.TypeFor[[]any](), reflect.TypeFor[map[string]any](),
 }
 
-// KeepsTypes reports whether the interfaces in v are read back with the same types. MarshalWithMessages must have accepted v.
-func KeepsTypes(v reflect.Value) bool {
-	return completeness{protoJSON: true, exactTypes: true}.check(v) == nil
+// parsedPrecision is the precision of a decoded big.Float.
+const parsedPrecision = 64
+
+var errPrecision = errors.New("has a big.Float, which is read back with a precision of 64 bits; use a big.Rat or a string")
+
+// DescribeLoss completes a sentence about a value that is read back with another type or precision, or returns an empty
+// text. MarshalWithMessages must have accepted v.
+func DescribeLoss(v reflect.Value) string {
+	switch problem := (completeness{protoJSON: true, exactTypes: true}).check(v); {
+	case problem == nil:
+		return ""
+	case problem.cause == errPrecision:
+		return errPrecision.Error()
+	}
+	return "has a value in an interface that is read back as another type, such as an int as a json.Number; use a typed field"
 }
 
 func (c completeness) check(v reflect.Value) *pathError {
@@ -126,6 +140,9 @@ func (c completeness) checkCustom(v reflect.Value, s *shape) *pathError {
 		if _, offset := at.Zone(); offset%60 != 0 {
 			return problemf("the time's offset from UTC has seconds, which RFC 3339 cannot express; call its method UTC")
 		}
+	}
+	if number, ok := reflect.TypeAssert[big.Float](v); ok && c.exactTypes && number.Sign() != 0 && number.Prec() != parsedPrecision {
+		return &pathError{cause: errPrecision}
 	}
 	return c.checkInherited(v, v, s)
 }

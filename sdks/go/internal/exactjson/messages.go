@@ -22,6 +22,14 @@ func MarshalWithMessages(root string, value any) ([]byte, error) {
 	return marshal(root, value, messageOptions, completeness{protoJSON: true})
 }
 
+// keepNilSlices leaves out maps, because a program of release 0.2.0 may write to a map that its step has left nil.
+var keepNilSlices = json.FormatNilSliceAsNull(true)
+
+// MarshalOwn is like MarshalWithMessages, for a value that only the same program reads. A nil slice stays nil.
+func MarshalOwn(root string, value any) ([]byte, error) {
+	return marshal(root, value, json.JoinOptions(messageOptions, keepNilSlices), completeness{protoJSON: true})
+}
+
 // MarshalForComparison is like MarshalWithMessages, for a value that is never decoded. If JSON cannot hold the value,
 // it writes each error in the value as the text that describe returns.
 func MarshalForComparison(root string, value any, describe func(error) string) ([]byte, error) {

@@ -30,19 +30,23 @@ var zoneOptions = json.JoinOptions(messageOptions,
 	json.WithMarshalers(json.JoinMarshalers(json.MarshalToFunc(writeZoned), json.MarshalToFunc(writeMessage), scalarMarshalers)),
 )
 
-// Zones lists the locations of the times in plain, which is the output of MarshalWithMessages. Each has the offsets at
+// Zones lists the locations of the times in plain, which is the output of MarshalOwn. Each has the offsets at
 // which its times end, as in "Europe%2FBerlin=27.55". The list is empty if the reader's type would not understand the
 // output of InsertZones, for example because it has its own UnmarshalJSON.
 func Zones(plain []byte, value any, reader reflect.Type) string {
+	return listZones(plain, value, reader, keepNilSlices)
+}
+
+func listZones(plain []byte, value any, reader reflect.Type, form json.Options) string {
 	if !timeOfDay.Match(plain) {
 		return ""
 	}
-	zoned, err := json.Marshal(value, zoneOptions)
+	zoned, err := json.Marshal(value, zoneOptions, form)
 	decoded := reflect.New(reader).Interface()
 	if err != nil || bytes.Equal(zoned, plain) || json.Unmarshal(zoned, decoded, messageOptions) != nil {
 		return ""
 	}
-	if again, err := json.Marshal(decoded, messageOptions); err != nil || !bytes.Equal(again, plain) {
+	if again, err := json.Marshal(decoded, messageOptions, form); err != nil || !bytes.Equal(again, plain) {
 		return ""
 	}
 	return listInsertions(plain, zoned)
@@ -50,7 +54,7 @@ func Zones(plain []byte, value any, reader reflect.Type) string {
 
 // LostZone returns a location that the times in plain lack, or an empty text. The parser restores the local zone itself.
 func LostZone(plain []byte, value any) string {
-	zones, _ := url.ParseQuery(Zones(plain, value, reflect.TypeOf(value)))
+	zones, _ := url.ParseQuery(listZones(plain, value, reflect.TypeOf(value), json.JoinOptions()))
 	for _, name := range slices.Sorted(maps.Keys(zones)) {
 		if local := time.Local.String(); name != local && (local != "Local" || name != systemZone()) {
 			return name

@@ -8,6 +8,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"callboard.invalid/callboard/internal/branches"
 )
 
 const (
@@ -32,7 +34,31 @@ func findLostAssignment(f *function, operation *ast.CallExpr) string {
 			}
 		}
 	}
-	for _, step := range stepsOf(f, operation) {
+	return findLossIn(f, stepsOf(f, operation))
+}
+
+// findIndirectLosses checks the steps that reach their operation through a table or a local helper.
+func findIndirectLosses(f *function, operations []*ast.CallExpr) []Finding {
+	direct := map[*ast.FuncLit]bool{}
+	for _, operation := range operations {
+		for _, step := range stepsOf(f, operation) {
+			direct[step] = true
+		}
+	}
+	var indirect []*ast.FuncLit
+	for node := range ast.Preorder(f.node) {
+		if literal, ok := node.(*ast.FuncLit); ok && f.steps[literal] && !direct[literal] {
+			indirect = append(indirect, literal)
+		}
+	}
+	if message := findLossIn(f, indirect); message != "" {
+		return []Finding{{branches.ArgumentsChanged, message}}
+	}
+	return nil
+}
+
+func findLossIn(f *function, steps []*ast.FuncLit) string {
+	for _, step := range steps {
 		code := withCallees(f, step)
 		for _, body := range code {
 			for node := range ast.Preorder(body) {
@@ -48,10 +74,31 @@ func findLostAssignment(f *function, operation *ast.CallExpr) string {
 }
 
 func changedHolders(f *function, node ast.Node) []ast.Expr {
-	if method, ok := node.(*ast.SelectorExpr); ok && f.holders[f.variable(method.X)] && changesHolder.MatchString(method.Sel.Name) {
+	if send, ok := node.(*ast.SendStmt); ok && hasData(f.info.TypeOf(send.Value)) {
+		return []ast.Expr{&ast.StarExpr{Star: send.Pos(), X: send.Chan}}
+	}
+	method, ok := node.(*ast.SelectorExpr)
+	if !ok {
+		return nil
+	}
+	variable := f.variable(method.X)
+	if f.holders[variable] && changesHolder.MatchString(method.Sel.Name) {
 		return []ast.Expr{method}
 	}
+	// The function has put one of its own objects into an interface.
+	if source := f.sources[variable]; source != nil && types.IsInterface(variable.Type()) {
+		concrete, _, _ := types.LookupFieldOrMethod(f.info.TypeOf(source), true, variable.Pkg(), method.Sel.Name)
+		if callee, ok := concrete.(*types.Func); ok && changes(f.program, callee.Origin(), receiverIndex, 0) {
+			return []ast.Expr{method}
+		}
+	}
 	return nil
+}
+
+// hasData is false for the empty struct of a semaphore.
+func hasData(t types.Type) bool {
+	fields, isStruct := underlying(t).(*types.Struct)
+	return !isStruct || fields.NumFields() > 0
 }
 
 func describeLoss(f *function, variable *types.Var, target ast.Expr) string {
@@ -147,8 +194,8 @@ func changes(p *program, callee *types.Func, index int, depth int) bool {
 }
 
 func isReference(t types.Type) bool {
-	switch t.Underlying().(type) {
-	case *types.Pointer, *types.Map, *types.Slice:
+	switch underlying(t).(type) {
+	case *types.Pointer, *types.Map, *types.Slice, *types.Chan:
 		return true
 	}
 	return false
@@ -163,7 +210,7 @@ func isLost(f *function, variable *types.Var, target ast.Expr, code []*ast.FuncL
 		return false
 	}
 	// A step often uses the function's err as a temporary variable.
-	if !f.owns(variable) || isInside(variable.Pos()) || types.Identical(variable.Type(), types.Universe.Lookup("error").Type()) {
+	if !f.owns(variable) || isInside(variable.Pos()) || isError(variable) {
 		return false
 	}
 	if f.isParameter(variable) && (f.variable(target) == nil || variable.Kind() == types.ResultVar) {

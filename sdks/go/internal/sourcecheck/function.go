@@ -74,9 +74,26 @@ func (f *function) findClosures() {
 		case *ast.FuncLit:
 			f.steps[node] = f.steps[node] || f.takes(node.Type, "StepContext")
 		case *ast.CallExpr:
-			for _, body := range f.wrappedBodies(node) {
+			for _, body := range f.wrappedBodies(node, f.closures[f.variable(node.Fun)]) {
 				f.steps[body] = true
 			}
+			if types.ExprString(node.Fun) == "append" {
+				f.addTable(node.Args)
+			}
+		case *ast.CompositeLit:
+			f.addTable(node.Elts)
+		}
+	}
+}
+
+// addTable records the functions in a slice, a map or a struct that are probably the bodies of steps.
+func (f *function) addTable(elements []ast.Expr) {
+	for _, element := range elements {
+		if entry, ok := element.(*ast.KeyValueExpr); ok {
+			element = entry.Value
+		}
+		if literal, ok := element.(*ast.FuncLit); ok && f.mayRunInStep(literal) {
+			f.steps[literal] = true
 		}
 	}
 }
@@ -88,7 +105,8 @@ func (f *function) addOrigin(target, origin ast.Expr) {
 		return
 	}
 	f.holders[variable] = f.holders[variable] || holderType.MatchString(types.ExprString(origin))
-	if source := f.owner(origin); source != nil && isReference(variable.Type()) {
+	isLocalObject := types.IsInterface(variable.Type()) && isReference(f.info.TypeOf(origin))
+	if source := f.owner(origin); source != nil && (isReference(variable.Type()) || isLocalObject) {
 		f.aliases[variable] = !f.owns(source) || f.aliases[source]
 		if source.Pos() < variable.Pos() {
 			f.sources[variable] = origin
@@ -119,10 +137,17 @@ func (f *function) inspect(visit func(ast.Node)) {
 
 func (f *function) check(findings Findings, helpers helperResults) {
 	unstable := traceUnstable(f, helpers)
+	var operations []*ast.CallExpr
 	f.inspect(func(node ast.Node) {
-		call, ok := node.(*ast.CallExpr)
-		if !ok || !f.isOperation(call) || f.isIgnored(call.Lparen) {
-			return
+		if call, ok := node.(*ast.CallExpr); ok && f.isOperation(call) {
+			operations = append(operations, call)
+		}
+	})
+	// These belong to no single operation, so each operation reports them.
+	shared := slices.Concat(findIndirectLosses(f, operations), unstable.checkDecisions(), checkOutcomes(f))
+	for _, call := range operations {
+		if f.isIgnored(call.Lparen) {
+			continue
 		}
 		at := f.place(call.Lparen)
 		if message := findLostAssignment(f, call); message != "" {
@@ -131,7 +156,11 @@ func (f *function) check(findings Findings, helpers helperResults) {
 		if finding, found := unstable.check(call); found {
 			findings[at] = append(findings[at], finding)
 		}
-	})
+		if finding, found := findSkippedCleanup(f, call); found {
+			findings[at] = append(findings[at], finding)
+		}
+		findings[at] = append(findings[at], shared...)
+	}
 }
 
 // assignment is one target of a statement or a declaration. All targets of a call with several results have that call.

@@ -14,12 +14,13 @@ const ignoreComment = "//callboard:ignore"
 
 // program is the source of the packages that use the SDK, with the types that are known.
 type program struct {
-	positions    *token.FileSet
-	info         *types.Info
-	files        []*ast.File
-	usedInSteps  map[*types.Var]bool // the variables that the body of any step mentions
-	declarations map[types.Object]*ast.FuncDecl
-	ignored      map[place]bool // the lines that have the ignoreComment
+	positions     *token.FileSet
+	info          *types.Info
+	files         []*ast.File
+	usedInSteps   map[*types.Var]bool // the variables that the body of any step mentions
+	calledInSteps []types.Type        // the types of the function values that the body of any step calls
+	declarations  map[types.Object]*ast.FuncDecl
+	ignored       map[place]bool // the lines that have the ignoreComment
 }
 
 func (p *program) add(files []*ast.File) {
@@ -40,9 +41,46 @@ func (p *program) add(files []*ast.File) {
 				for _, variable := range p.variablesIn(literal.Body) {
 					p.usedInSteps[variable] = true
 				}
+				p.addCalledValues(literal.Body)
 			}
 		}
 	}
+}
+
+func (p *program) addCalledValues(step *ast.BlockStmt) {
+	for node := range ast.Preorder(step) {
+		if call, ok := node.(*ast.CallExpr); ok && p.info.Types[call.Fun].IsValue() && p.target(call) == nil {
+			if source := p.owner(call.Fun); source != nil && !contains(step, source.Pos()) {
+				p.calledInSteps = append(p.calledInSteps, underlying(p.info.TypeOf(call.Fun)))
+			}
+		}
+	}
+}
+
+// mayRunInStep reports whether some step calls a function value of this literal's type.
+func (p *program) mayRunInStep(literal *ast.FuncLit) bool {
+	own := p.info.TypeOf(literal)
+	return own != nil && slices.ContainsFunc(p.calledInSteps, func(it types.Type) bool { return types.Identical(it, own) }) &&
+		!p.hasOperation(literal)
+}
+
+func (p *program) hasOperation(code ast.Node) bool {
+	for node := range ast.Preorder(code) {
+		if call, ok := node.(*ast.CallExpr); ok && p.isOperation(call) {
+			return true
+		}
+	}
+	return false
+}
+
+// sdkFunction returns the name of the SDK's function or method that an expression calls, or an empty text.
+func (p *program) sdkFunction(e ast.Expr) string {
+	if call, ok := e.(*ast.CallExpr); ok {
+		if target := p.target(call); target != nil && target.Pkg() != nil && target.Pkg().Path() == sdkPath {
+			return target.Name()
+		}
+	}
+	return ""
 }
 
 func (p *program) place(position token.Pos) place {
@@ -164,12 +202,13 @@ func (p *program) isOperation(call *ast.CallExpr) bool {
 }
 
 // wrappedBodies returns the function literals that a call passes to a helper, which calls them in a step.
-func (p *program) wrappedBodies(call *ast.CallExpr) (bodies []*ast.FuncLit) {
-	helper := p.target(call)
-	if helper == nil {
-		return nil
+func (p *program) wrappedBodies(call *ast.CallExpr, closure *ast.FuncLit) (bodies []*ast.FuncLit) {
+	var parameters *types.Tuple
+	if helper := p.target(call); helper != nil {
+		parameters = helper.Signature().Params()
+	} else if signature, ok := p.info.Types[closure].Type.(*types.Signature); ok {
+		parameters = signature.Params()
 	}
-	parameters := helper.Signature().Params()
 	for i, argument := range call.Args {
 		if literal, ok := argument.(*ast.FuncLit); ok && i < parameters.Len() && p.usedInSteps[parameters.At(i)] {
 			bodies = append(bodies, literal)

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"reflect"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 )
@@ -71,6 +72,14 @@ func RootsOf(function any) (roots []Root) {
 		}
 	}
 	return roots
+}
+
+// HasSource reports whether the source of these packages is on this machine.
+func HasSource(roots []Root) bool {
+	return slices.ContainsFunc(roots, func(root Root) bool {
+		files, _ := filepath.Glob(filepath.Join(root.directory, "*.go"))
+		return len(files) > 0
+	})
 }
 
 // checked has a function for each root, because tests start many hosts.

@@ -196,3 +196,60 @@ func (u *unstable) check(operation *ast.CallExpr) (_ Finding, found bool) {
 	return Finding{branches.ArgumentsChanged, fmt.Sprintf("the operation at %s uses the result of %s at %s, which differs in a "+
 		"replay; get that value in a step, or from wf.Now", at, from.function, u.f.describe(from.position))}, true
 }
+
+// checkDecisions returns a finding for each condition and each result that depends on the clock or a random value. A replay
+// may skip the operations behind such a condition, so they cannot report it.
+func (u *unstable) checkDecisions() (findings []Finding) {
+	u.f.inspect(func(node ast.Node) {
+		subject, inputs := u.inputsOf(node)
+		for _, input := range inputs {
+			from := u.originOf(input)
+			if from == nil || from.function == "" || u.f.isIgnored(input.Pos()) {
+				continue
+			}
+			reason := branches.NativeRandom
+			if strings.HasPrefix(from.function, "time.") {
+				reason = branches.NativeClock
+			}
+			findings = append(findings, Finding{reason, fmt.Sprintf("the %s at %s uses %s at %s, which differs in a replay; get "+
+				"that value in a step, or from wf.Now", subject, u.f.describe(input.Pos()), from.function, u.f.describe(from.position))})
+		}
+	})
+	return findings
+}
+
+// inputsOf returns the expressions from which a statement decides the function's path or its result.
+func (u *unstable) inputsOf(node ast.Node) (subject string, inputs []ast.Expr) {
+	switch node := node.(type) {
+	case *ast.IfStmt:
+		inputs = append(inputs, node.Cond)
+	case *ast.ForStmt:
+		inputs = append(inputs, node.Cond)
+	case *ast.SwitchStmt:
+		inputs = append(inputs, node.Tag)
+		for _, clause := range node.Body.List {
+			inputs = append(inputs, clause.(*ast.CaseClause).List...)
+		}
+	case *ast.ReturnStmt:
+		return "result", node.Results
+	}
+	if len(inputs) == 0 || !u.f.hasOperation(node) && !changesPath(node) {
+		return "", nil
+	}
+	return "condition", slices.DeleteFunc(inputs, func(it ast.Expr) bool { return it == nil })
+}
+
+// changesPath is false for a statement that only logs or measures.
+func changesPath(statement ast.Node) bool {
+	for node := range ast.Preorder(statement) {
+		switch node := node.(type) {
+		case *ast.ReturnStmt, *ast.BranchStmt, *ast.IncDecStmt:
+			return true
+		case *ast.AssignStmt:
+			if node.Tok != token.DEFINE && types.ExprString(node.Lhs[0]) != "_" {
+				return true
+			}
+		}
+	}
+	return false
+}

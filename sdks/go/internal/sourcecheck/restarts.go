@@ -1,0 +1,36 @@
+package sourcecheck
+
+import (
+	"fmt"
+	"go/ast"
+
+	"callboard.invalid/callboard/internal/branches"
+)
+
+// findSkippedCleanup returns a finding if a call is a restart, and a function around it has deferred an operation.
+func findSkippedCleanup(f *function, call *ast.CallExpr) (finding Finding, found bool) {
+	if f.sdkFunction(call) != "Restart" {
+		return finding, false
+	}
+	ast.Inspect(f.node, func(node ast.Node) bool {
+		if deferred, ok := node.(*ast.DeferStmt); ok && deferred.End() <= call.Pos() && !f.isIgnored(deferred.Pos()) && hasEffect(f, deferred) {
+			message := fmt.Sprintf("the operation that is deferred at %s has not run, because a restart takes effect at once; "+
+				"move that code into a function that returns before the restart", f.describe(deferred.Pos()))
+			finding = Finding{branches.StepNotAwaited, message}
+			found = true
+		}
+		_, isLiteral := node.(*ast.FuncLit)
+		return node != nil && (!isLiteral || contains(node, call.Pos()))
+	})
+	return finding, found
+}
+
+// hasEffect ignores permits, because a restart releases them.
+func hasEffect(f *function, code ast.Node) bool {
+	for node := range ast.Preorder(code) {
+		if call, ok := node.(*ast.CallExpr); ok && f.isOperation(call) && f.sdkFunction(call) != "Release" {
+			return true
+		}
+	}
+	return false
+}
