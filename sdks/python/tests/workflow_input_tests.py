@@ -1,12 +1,15 @@
-"""The inputs of children and restarts, and the variables that an undo reads."""
+"""The inputs of children and restarts, skipped clean-ups, and the variables that an undo reads."""
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import functools
 from collections import deque
+from collections.abc import AsyncIterator
 from contextvars import ContextVar
 from dataclasses import dataclass
-from datetime import datetime, timezone
+from datetime import datetime, timedelta, timezone
 from decimal import Decimal
 from typing import Any
 from zoneinfo import ZoneInfo
@@ -213,3 +216,55 @@ async def an_undo_that_reads_a_reassigned_variable_is_reported(body: Any) -> Non
         warnings = await warnings_of(run)
     expected = "ARGUMENTS_CHANGED: the undo of 'a' reads the variable 'seat'"
     assert not warnings if body is bound_and_late_variables else warnings.startswith(expected)
+
+
+@contextlib.asynccontextmanager
+async def _locked(wf: Workflow) -> AsyncIterator[None]:
+    try:
+        yield
+    finally:
+        await wf.shielded().step("unlock", str)
+
+
+async def restart_inside_try(wf: Workflow) -> None:
+    try:
+        await wf.restart(1)
+    finally:
+        await wf.shielded().step("unlock", str)
+
+
+async def restart_inside_with(wf: Workflow) -> None:
+    async def again() -> None:
+        await wf.restart(1)
+
+    async with _locked(wf):
+        await again()
+
+
+async def restart_after_the_cleanup(wf: Workflow) -> None:
+    async with _locked(wf):
+        await wf.step("work", str)
+    listener = asyncio.ensure_future(wf.signal("stop"))
+    try:
+        await wf.sleep("pause", timedelta(milliseconds=1))
+        await wf.restart(1)
+    finally:
+        listener.cancel()
+        await asyncio.gather(listener, return_exceptions=True)
+
+
+@pytest.mark.parametrize(
+    "body", [restart_inside_try, restart_inside_with, restart_after_the_cleanup]
+)
+async def a_cleanup_that_a_restart_skips_is_reported(body: Any) -> None:
+    @workflow
+    async def batch(wf: Workflow, number: int) -> None:
+        if number == 0:
+            await body(wf)
+
+    async with TestNode(batch) as node:
+        run = batch.ref(node.client, "r")
+        await run.run(0)
+        warnings = await warnings_of(run)
+    expected = "STEP_NOT_AWAITED: the clean-up of the block at workflow_input_tests.py:"
+    assert not warnings if body is restart_after_the_cleanup else warnings.startswith(expected)

@@ -213,6 +213,36 @@ for (const [name, price, warning] of PRICES) {
   });
 }
 
+const unlock = (wf: Workflow<any, number>) => wf.shielded().step("unlock", () => "}");
+const RESTARTS: [string, (wf: Workflow<any, number>, round: number) => Promise<unknown>, RegExp][] = [
+  ["inside", async (wf, round) => {
+    try {
+      return round === 0 ? await wf.restart(1) : "}";
+    } catch {
+      return "failed";
+    } finally {
+      await unlock(wf);
+    }
+  }, /^STEP_NOT_AWAITED: A restart takes effect at once/],
+  ["after", async (wf, round) => {
+    try {
+      await wf.step("work", () => "wf.restart(");
+    } finally {
+      await unlock(wf);
+    }
+    return round === 0 ? wf.restart(1) : "done";
+  }, /^$/],
+];
+for (const [place, run, warning] of RESTARTS) {
+  test(`a restart ${place} a statement with a clean-up warns with ${warning}`, async () => {
+    const flow = defineWorkflow({ name: "Batch", run });
+    await node.deploy([], [flow]);
+    const handle = node.client.workflow(flow, randomUUID());
+    await handle.run(0);
+    assert.match(await warningsOf(handle), warning);
+  });
+}
+
 const OLD = z.object({ coupon: z.string().optional() });
 const NEW = z.object({ voucher: z.string().optional() });
 const DEPLOYS = [

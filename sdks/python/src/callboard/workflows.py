@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta, timezone
 from typing import TYPE_CHECKING, Any, NoReturn, TypeVar, overload
 
-from . import captured, errorclasses, receivers, sentlosses
+from . import captured, errorclasses, receivers, sentlosses, skippedcleanups
 from .actor import default_codec
 from .codec import Codec, JsonCodec, ReplyCodec, any_payload
 from .declarations import CallHistory, Tool
@@ -290,6 +290,7 @@ class Workflow:
         execution = self._execution
         payload = execution.encode(execution.definition.input, value)
         sentlosses.check_input(execution.definition, value, execution.warn)
+        skippedcleanups.check(Workflow, execution.warn)
         _checked(execution, await execution.request(pb.WorkflowRequest(restart=payload)))
         raise AssertionError("the node ends the execution instead of accepting a restart")
 

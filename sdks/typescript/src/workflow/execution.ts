@@ -25,6 +25,7 @@ import { ErrorChanges } from "./error-changes.js";
 import { describeError, restoreError, wireErrorOf } from "./error-classes.js";
 import { findDropped, findGenerated, findTransformed } from "./generated-defaults.js";
 import { Workflow } from "./handle.js";
+import { skipsCleanup } from "./skipped-cleanups.js";
 import { mainCause } from "./unread-exceptions.js";
 import { asJson } from "./values.js";
 
@@ -346,6 +347,9 @@ export class WorkflowExecution implements BranchObserver {
     const path = spec.input !== undefined && "~standard" in spec.input ? findTransformed(actions.run.input, payload) : undefined;
     if (path !== undefined) {
       this.notice("FIELD_NOT_STORED", `the schema transforms input${path} again at each restart; transform it in the function, or use a two-way codec such as z.codec`, false);
+    }
+    if (skipsCleanup(this.def.run)) {
+      this.branches.warn("STEP_NOT_AWAITED", "A restart takes effect at once, so it skips the operations of the finally block around it. Restart after that block.");
     }
   }
 

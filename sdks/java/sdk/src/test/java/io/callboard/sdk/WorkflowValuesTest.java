@@ -7,6 +7,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.fasterxml.jackson.annotation.JsonAlias;
 import com.fasterxml.jackson.annotation.JsonInclude;
+import io.callboard.sdk.support.HostLog;
 import io.callboard.sdk.support.RealNode;
 import io.callboard.sdk.testkit.TestNode;
 import java.time.Duration;
@@ -112,6 +113,23 @@ class WorkflowValuesTest {
       var expected = subject.isEmpty() ? List.of() : List.of("a collection in " + subject + " has lost its comparator");
       assertEquals(expected, run.status().warnings().stream().map(it -> it.message().split(";")[0]).toList());
     });
+  }
+
+  @Test
+  void aCleanUpThatARestartSkipsIsLogged() throws InterruptedException {
+    node = TestNode.start(Host.builder().workflow(ORDER.define((wf, input) -> {
+      try {
+        return input.equals("first") ? wf.restart("second") : "done";
+      } finally {
+        wf.shielded().step("unlock-" + input, String.class, step -> "");
+      }
+    })));
+    try (HostLog log = new HostLog()) {
+      var run = node.client().workflow(ORDER, "r");
+      run.start("first");
+      assertEquals("done", run.result());
+      assertTrue(log.await("because a restart takes effect at once").contains("unlock-first"));
+    }
   }
 
   record Tags(Set<String> unordered, Set<String> ordered) {}

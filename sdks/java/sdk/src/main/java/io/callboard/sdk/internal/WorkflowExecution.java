@@ -73,6 +73,8 @@ public final class WorkflowExecution {
   private final IncompleteErrors incomplete = new IncompleteErrors();
   private final Map<Integer, CompletableFuture<Payload>> writes = new ConcurrentHashMap<>();
   private final AtomicInteger writeIndex = new AtomicInteger(StreamWriters.WRITE_INDEX_FIRST);
+  /** The thread that has requested a restart, and now runs its {@code finally} blocks. */
+  private volatile Thread restartingThread;
 
   WorkflowExecution(SessionWorkflows owner, ActorId self, Turn turn, ErrorOrigin errorOrigin) {
     this.owner = owner;
@@ -150,10 +152,22 @@ public final class WorkflowExecution {
 
   /** Sends a request, runs the compensations that the node asks for, and returns the response or throws its error. */
   public WorkflowResponse request(WorkflowRequest.Builder request) {
-    return request(request, null);
+    try {
+      return request(request, null);
+    } catch (Suspended e) {
+      if (request.hasRestart()) {
+        restartingThread = Thread.currentThread();
+      }
+      throw e;
+    }
   }
 
   private WorkflowResponse request(WorkflowRequest.Builder request, BiConsumer<WorkflowRequests.Operation, StepAttempt> starter) {
+    if (Thread.currentThread() == restartingThread && !request.getName().isEmpty()) {
+      // The node accepts no more notices from this execution.
+      LOG.log(System.Logger.Level.WARNING, "the operation \"" + request.getName() + "\" of " + self
+          + " has not run, because a restart takes effect at once; restart after the clean-up");
+    }
     while (true) {
       WorkflowResponse response = requests.exchange(new WorkflowRequests.Operation(request, starter));
       if (response.hasError()) {
