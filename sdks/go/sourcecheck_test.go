@@ -1,6 +1,7 @@
 package callboard_test
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -142,6 +143,13 @@ var lostAssignments = map[string]sourceCase{
 		_, _ = callboard.Step(wf, "price", func(*stepContext) (bool, error) { return stages[0].do(42), nil })
 		return send(wf, "charge", total)
 	}},
+	"a table of methods": {`assigns the variable "own"`, func(wf *workflow, _ basket) error {
+		own := new(basket)
+		for _, body := range []func(*stepContext) (none, error){own.addUp} {
+			_, _ = callboard.Step(wf, "price", body)
+		}
+		return send(wf, "charge", own.Total)
+	}},
 	"a local helper that starts the step": {`assigns the variable "total"`, func(wf *workflow, _ basket) error {
 		activity := func(name string, body func(context.Context)) {
 			_, _ = callboard.Step(wf, name, func(ctx *stepContext) (none, error) { body(ctx); return none{}, nil })
@@ -195,6 +203,8 @@ var lostAssignments = map[string]sourceCase{
 	}},
 }
 
+var replaceableNow = time.Now
+
 var unstableValues = map[string]sourceCase{
 	"numbered steps in a loop over a map": {"ORDER_CHANGED the operation at sourcecheck_test.go:", func(wf *workflow, in basket) error {
 		number := 0
@@ -235,6 +245,44 @@ var unstableValues = map[string]sourceCase{
 			return send(wf, "escalate", nil)
 		}
 		return nil
+	}},
+	"a clock in a variable": {"uses the result of time.Now", func(wf *workflow, _ basket) error {
+		return send(wf, "stamp", replaceableNow())
+	}},
+	"a sort with ties": {"depends on the order of the map", func(wf *workflow, in basket) error {
+		items := slices.SortedFunc(maps.Keys(in.Prices), func(a, b string) int { return cmp.Compare(in.Prices[a], in.Prices[b]) })
+		return send(wf, "cheapest", items[0])
+	}},
+	"a sort that breaks ties": {"", func(wf *workflow, in basket) error {
+		items := slices.SortedFunc(maps.Keys(in.Prices), func(a, b string) int {
+			return cmp.Or(cmp.Compare(in.Prices[a], in.Prices[b]), cmp.Compare(a, b))
+		})
+		return send(wf, "cheapest", items[0])
+	}},
+	"the key of a maximum": {"depends on the order of the map", func(wf *workflow, in basket) error {
+		var dearest string
+		var highest int
+		for item, price := range in.Prices {
+			if price > highest {
+				dearest, highest = item, price
+			}
+		}
+		return send(wf, "ship", dearest)
+	}},
+	"a maximum and a search": {"", func(wf *workflow, in basket) error {
+		var highest int
+		var found int
+		var total int
+		for item, price := range in.Prices {
+			total = total + price
+			if price > highest {
+				highest = price
+			}
+			if item == "tea" {
+				found = price
+			}
+		}
+		return send(wf, "charge", []int{highest, found, total})
 	}},
 	"a random case": {"NATIVE_RANDOM the condition at", func(wf *workflow, _ basket) error {
 		route := "sea"

@@ -1,6 +1,7 @@
 package sourcecheck
 
 import (
+	"cmp"
 	"fmt"
 	"go/ast"
 	"go/token"
@@ -27,14 +28,21 @@ var changesHolder = regexp.MustCompile(`^(Add|Store|Swap|CompareAnd|LoadOr|LoadA
 // findLostAssignment describes a variable that the step of an operation assigns and that other code reads, if there is one.
 func findLostAssignment(f *function, operation *ast.CallExpr) string {
 	for _, argument := range operation.Args {
-		method, isMethod := argument.(*ast.SelectorExpr)
-		if isMethod && f.isStepMethod(method) && changes(f.program, f.declared(method.Sel), receiverIndex, 0) {
-			if variable := f.owner(method.X); variable != nil && isLost(f, variable, method, nil) {
-				return describeLoss(f, variable, method)
+		if method, ok := argument.(*ast.SelectorExpr); ok && f.isStepMethod(method) {
+			if message := findLostReceiver(f, method); message != "" {
+				return message
 			}
 		}
 	}
 	return findLossIn(f, stepsOf(f, operation))
+}
+
+func findLostReceiver(f *function, method *ast.SelectorExpr) string {
+	variable := f.owner(method.X)
+	if variable == nil || !changes(f.program, f.declared(method.Sel), receiverIndex, 0) || !isLost(f, variable, method, nil) {
+		return ""
+	}
+	return describeLoss(f, variable, method)
 }
 
 // findIndirectLosses checks the steps that reach their operation through a table or a local helper.
@@ -51,7 +59,11 @@ func findIndirectLosses(f *function, operations []*ast.CallExpr) []Finding {
 			indirect = append(indirect, literal)
 		}
 	}
-	if message := findLossIn(f, indirect); message != "" {
+	message := findLossIn(f, indirect)
+	for _, method := range f.methods {
+		message = cmp.Or(message, findLostReceiver(f, method))
+	}
+	if message != "" {
 		return []Finding{{branches.ArgumentsChanged, message}}
 	}
 	return nil

@@ -23,6 +23,7 @@ type function struct {
 	aliases  map[*types.Var]bool     // the variables that refer to an object of the host, such as a service
 	sources  map[*types.Var]ast.Expr // for a pointer, a slice or a map, the expression from which it was taken
 	holders  map[*types.Var]bool     // the variables of the library types that only hold data
+	methods  []*ast.SelectorExpr     // the method values in tables that are probably the bodies of steps
 	inMaps   []*ast.FuncLit          // stored in a map, like the branches of a race
 }
 
@@ -94,6 +95,8 @@ func (f *function) addTable(elements []ast.Expr) {
 		}
 		if literal, ok := element.(*ast.FuncLit); ok && f.mayRunInStep(literal) {
 			f.steps[literal] = true
+		} else if method, ok := element.(*ast.SelectorExpr); ok && (f.isStepMethod(method) || f.mayRunInStep(method)) {
+			f.methods = append(f.methods, method)
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"go/ast"
 	"go/token"
 	"go/types"
+	"path"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -17,8 +18,9 @@ type program struct {
 	positions     *token.FileSet
 	info          *types.Info
 	files         []*ast.File
-	usedInSteps   map[*types.Var]bool // the variables that the body of any step mentions
-	calledInSteps []types.Type        // the types of the function values that the body of any step calls
+	usedInSteps   map[*types.Var]bool   // the variables that the body of any step mentions
+	calledInSteps []types.Type          // the types of the function values that the body of any step calls
+	generators    map[*types.Var]string // the variables that hold a function such as time.Now, with its name
 	declarations  map[types.Object]*ast.FuncDecl
 	ignored       map[place]bool // the lines that have the ignoreComment
 }
@@ -34,6 +36,11 @@ func (p *program) add(files []*ast.File) {
 			}
 		}
 		for node := range ast.Preorder(file) {
+			for _, it := range assignmentsOf(node) {
+				if name := p.qualifiedName(it.value); generates.MatchString(name) && p.variable(it.target) != nil {
+					p.generators[p.variable(it.target)] = name
+				}
+			}
 			if declaration, ok := node.(*ast.FuncDecl); ok && declaration.Body != nil {
 				p.declarations[p.info.Defs[declaration.Name]] = declaration
 			}
@@ -57,11 +64,11 @@ func (p *program) addCalledValues(step *ast.BlockStmt) {
 	}
 }
 
-// mayRunInStep reports whether some step calls a function value of this literal's type.
-func (p *program) mayRunInStep(literal *ast.FuncLit) bool {
-	own := p.info.TypeOf(literal)
+// mayRunInStep reports whether some step calls a function value of this one's type.
+func (p *program) mayRunInStep(function ast.Expr) bool {
+	own := p.info.TypeOf(function)
 	return own != nil && slices.ContainsFunc(p.calledInSteps, func(it types.Type) bool { return types.Identical(it, own) }) &&
-		!p.hasOperation(literal)
+		!p.hasOperation(function)
 }
 
 func (p *program) hasOperation(code ast.Node) bool {
@@ -144,6 +151,12 @@ func (p *program) callee(call *ast.CallExpr) (importPath, name string) {
 		return importPath, function.Sel.Name
 	}
 	return "", ""
+}
+
+// qualifiedName returns a text such as "time.Now" for a function of another package.
+func (p *program) qualifiedName(function ast.Expr) string {
+	importPath, name := p.callee(&ast.CallExpr{Fun: function})
+	return path.Base(majorVersion.ReplaceAllString(importPath, "")) + "." + name
 }
 
 // target returns the declared function or method of a call, or nil.

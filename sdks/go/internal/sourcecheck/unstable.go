@@ -6,7 +6,6 @@ import (
 	"go/ast"
 	"go/token"
 	"go/types"
-	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -61,7 +60,7 @@ func (h helperResults) of(p *program, helper *ast.FuncDecl) *origin {
 func traceUnstable(f *function, helpers helperResults) *unstable {
 	u := &unstable{f: f, helpers: helpers, origins: map[*types.Var]*origin{}, sorted: map[*types.Var]bool{}}
 	f.inspect(func(node ast.Node) {
-		if call, ok := node.(*ast.CallExpr); ok && isSort(call) {
+		if call, ok := node.(*ast.CallExpr); ok && f.sortsFully(call) {
 			for _, variable := range f.variablesIn(call) {
 				u.sorted[variable] = true
 			}
@@ -74,10 +73,6 @@ func traceUnstable(f *function, helpers helperResults) *unstable {
 	return u
 }
 
-func isSort(call *ast.CallExpr) bool {
-	return strings.Contains(strings.ToLower(types.ExprString(call.Fun)), "sort")
-}
-
 // spread marks the variables that a node makes unstable.
 func (u *unstable) spread(node ast.Node) {
 	switch node := node.(type) {
@@ -86,6 +81,9 @@ func (u *unstable) spread(node ast.Node) {
 		if u.f.isMap(node.X) && !u.f.isIgnored(node.Pos()) {
 			from = cmp.Or(from, &origin{position: node.Pos()})
 			u.mark(node.Key, from)
+			for _, it := range u.f.picksOf(node.Body, nil) {
+				u.mark(it.target, u.originOf(it.value))
+			}
 		} else if from != nil && u.yieldsFirst(node) {
 			u.mark(node.Key, from)
 		}
@@ -134,8 +132,10 @@ func (u *unstable) mark(target ast.Expr, from *origin) {
 }
 
 func (u *unstable) sourceOf(call *ast.CallExpr) *origin {
-	importPath, name := u.f.callee(call)
-	function := path.Base(majorVersion.ReplaceAllString(importPath, "")) + "." + name
+	function := u.f.qualifiedName(call.Fun)
+	if variable := u.f.variable(call.Fun); variable != nil {
+		function = u.f.generators[variable]
+	}
 	switch {
 	case u.f.isIgnored(call.Pos()):
 		return nil
@@ -159,7 +159,7 @@ func (u *unstable) originOf(e ast.Node) (from *origin) {
 			}
 			return false
 		case *ast.CallExpr:
-			if u.f.isOperation(node) || isSort(node) || types.ExprString(node.Fun) == "len" {
+			if u.f.isOperation(node) || u.f.sortsFully(node) || types.ExprString(node.Fun) == "len" {
 				return false
 			}
 			from = cmp.Or(from, u.sourceOf(node))
