@@ -151,6 +151,19 @@ def test_a_restart_leaves_children_running(app, key):
     assert app.start(child("c", id=key)).failure() == "RUN_CONFLICT"
 
 
+def test_a_tell_that_starts_nothing_gives_a_warning(app, key):
+    program = [step("a", value=1)]
+    first = app.start(tell("a", f"Script/{key}/start", program), signal("never"))
+    app.run(key).logs("a")
+    app.run(key).reaches("completed")
+    for argument, cause in [(program, "had already finished"), ([], "has another input")]:
+        run = app.start(tell("a", f"Script/{key}/start", argument), signal("never"))
+        [warning] = run.until(lambda state: state.get("warnings"))["warnings"]
+        assert warning["reason"] == "CHILD_REUSED"
+        assert cause in warning["message"]
+    assert "warnings" not in first.state()
+
+
 def test_only_a_child_that_had_already_finished_gives_a_warning(app, key):
     def warnings():
         run = app.start(child("c", step("a", value=1), id=key))

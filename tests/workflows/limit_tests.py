@@ -13,6 +13,7 @@ from programs import (
     limit,
     op,
     parallel,
+    race,
     repeat,
     restart,
     signal,
@@ -71,6 +72,24 @@ def test_permits_do_not_pile_up_while_no_host_runs(app, key, is_on_step):
     times = sorted(run.result()[1] for run in late)
     # One run may have received its permit just before the host was killed.
     assert times[-1] - times[0] >= 1000 * (len(late) - 3) > 0
+
+
+@pytest.mark.parametrize("end", ["race", "restart", "timeout"])
+def test_a_signal_whose_handler_never_gets_its_permit_gives_a_warning(app, key, end):
+    slot = limit("slot", key, concurrency=1)
+    app.start(slot, signal("never")).waits("never")
+    handler = [signal("mail"), slot]
+    programs = {
+        "race": [race("r", a=handler, b=[signal("end")])],
+        "restart": [parallel(handler, [signal("end"), restart()])],
+        "timeout": [signal("mail"), race("r", a=[slot], b=[signal("end")])],
+    }
+    run = app.start(*programs[end])
+    run.signal("mail")
+    run.until(lambda state: any(it["state"] == "queued" for it in state.get("waiting", [])))
+    run.signal("end")
+    warnings = [it["message"] for it in run.reaches("completed").get("warnings", [])]
+    assert ["before its permit came" in it for it in warnings] == [True] * (end != "timeout")
 
 
 def waiting(run):

@@ -6,7 +6,7 @@ use callboard_types::Tick;
 
 use crate::{
     journal::Entry,
-    message::{Message, Outgoing, Waiter},
+    message::{Message, Outgoing},
     state::Status,
     value::{Address, Failure},
 };
@@ -138,9 +138,9 @@ impl Context<'_> {
     }
 
     /// Sends a message that only leads to warnings. It is dropped while a node may be unable to read it.
-    pub(crate) fn notify(&mut self, parent: &Waiter, message: &Message) {
+    pub(crate) fn notify(&mut self, run: &Address, message: &Message) {
         if !self.has_old_nodes {
-            self.send(parent.actor.clone(), message);
+            self.send(run.clone(), message);
         }
     }
 }

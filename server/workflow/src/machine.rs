@@ -16,6 +16,7 @@ mod decisions;
 mod deferred;
 mod delivery;
 mod dropped_fields;
+mod dropped_signals;
 mod ending;
 pub(crate) mod errors;
 mod execution;
@@ -82,7 +83,7 @@ use crate::{
     journal::{Entry, Event, Kind},
     message::{Message, RetryOptions, Waiter},
     state::{Blocked, RunState, Status},
-    value::{Metadata, Value, digest},
+    value::{Address, Metadata, Value, digest},
 };
 
 /// The request that creates a run.
@@ -174,6 +175,11 @@ impl Run {
     /// Returns `RunConflict` if the run was started with another input.
     pub fn check_input(&self, cx: &Context<'_>, input: &Value) -> Result<(), CallError> {
         lifecycle::check_input(cx, &self.state, input)
+    }
+
+    /// Handles a further start, which another run has sent without waiting for a reply.
+    pub fn on_told_to_start(&self, cx: &mut Context<'_>, sender: &Address, input: &Value) {
+        receiving::warn_of_ignored_start(cx, &self.state, sender, input);
     }
 
     /// Stores a signal from the principal `by`.

@@ -47,7 +47,8 @@ pub(super) fn apply(
         }
         Some(Request::Release(_)) => {
             let text = format!(
-                "the function has released {name:?}, but no `limit` in that scope has this name"
+                "the function has released {name:?}, but no `limit` in that scope has this name. For a limit in a race or \
+                 a scope, use its full name, such as RACE/BRANCH/NAME"
             );
             lifecycle::warn(cx, state, "INVALID_OPERATION", text);
         }

@@ -348,6 +348,13 @@ impl History {
         self.decisions.has_lost(name, 0, |_| true)
     }
 
+    /// Returns the operations whose names start with the prefix.
+    pub(super) fn in_scope(&self, prefix: &str) -> impl Iterator<Item = (&str, &Known)> + use<'_> {
+        let prefix = prefix.to_owned();
+        let rest = self.known.range(prefix.clone()..).map(|(name, known)| (name.as_str(), known));
+        rest.take_while(move |(name, _)| name.starts_with(&prefix))
+    }
+
     /// Returns the entry of the last outcome of each branch of a race. The losers of inner races do not count, and
     /// `is_loser` knows those of the races that have no entry yet.
     pub(super) fn branches(
@@ -357,8 +364,8 @@ impl History {
     ) -> BTreeMap<&str, u64> {
         let prefix = format!("{race}/");
         let mut branches = BTreeMap::new();
-        for (name, known) in self.known.range(prefix.clone()..) {
-            let Some(rest) = name.strip_prefix(&prefix) else { break };
+        for (name, known) in self.in_scope(&prefix) {
+            let rest = &name[prefix.len()..];
             if is_loser(name) || self.decisions.has_lost(name, race.len(), |_| true) {
                 continue;
             }

@@ -254,7 +254,7 @@ pub(super) fn update_parents(cx: &mut Context<'_>, state: &mut RunState) {
 
 fn tell_parents(cx: &mut Context<'_>, state: &RunState, delay_ms: i64) {
     for parent in &state.parents {
-        cx.notify(parent, &Message::Delayed(parent.ticket.clone(), delay_ms));
+        cx.notify(&parent.actor, &Message::Delayed(parent.ticket.clone(), delay_ms));
     }
 }
 

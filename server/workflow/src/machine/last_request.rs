@@ -7,6 +7,7 @@ use callboard_types::Tick;
 
 use super::{
     compensation::{self, Compensation},
+    dropped_signals,
     ending::End,
     history::History,
     host::HostLink,
@@ -113,6 +114,7 @@ impl LastRequest {
     ) -> Option<End> {
         if !self.is_failure(state) {
             warn_of_unfinished_loser(cx, state, history);
+            dropped_signals::check(cx, state, history, |_| true);
         }
         let may_restart = self.may_restart(state);
         let WorkflowRequest { index, request, .. } = self.request;

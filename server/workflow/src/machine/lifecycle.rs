@@ -107,7 +107,7 @@ pub(super) fn warn(cx: &mut Context<'_>, state: &mut RunState, reason: &str, mes
 pub(super) fn warn_parents_of_result(cx: &mut Context<'_>, state: &RunState, text: String) {
     let message = Message::Warning("FIELD_NOT_STORED".into(), shortened(text, NOTICE_BYTES_MAX));
     for parent in &state.parents {
-        cx.notify(parent, &message);
+        cx.notify(&parent.actor, &message);
     }
 }
 

@@ -15,6 +15,7 @@ use crate::{
     message::{Message, Waiter},
     pending::{Pending, Phase},
     state::RunState,
+    value::{Address, Value},
 };
 
 pub(super) fn on_message(
@@ -97,8 +98,27 @@ fn warn_of_reuse(cx: &mut Context<'_>, state: &RunState, parent: &Waiter) {
             "the child {workflow}/{id} had already finished, so it has not run again, and has returned its stored outcome. \
              For a new run, use another id, or let the node choose one"
         );
-        cx.notify(parent, &Message::Warning("CHILD_REUSED".into(), text));
+        cx.notify(&parent.actor, &Message::Warning("CHILD_REUSED".into(), text));
     }
+}
+
+/// A run that starts this one with a tell gets no reply, so it would not learn that nothing has started.
+pub(super) fn warn_of_ignored_start(
+    cx: &mut Context<'_>,
+    state: &RunState,
+    sender: &Address,
+    input: &Value,
+) {
+    let cause = match check_input(cx, state, input) {
+        Err(_) => "has another input",
+        Ok(()) if state.status.is_finished() => "had already finished",
+        Ok(()) => return,
+    };
+    let [_, workflow, id] = cx.actor;
+    let text = format!(
+        "a tell has not started the run {workflow}/{id}, which {cause}. For a new run, use another id"
+    );
+    cx.notify(sender, &Message::Warning("CHILD_REUSED".into(), text));
 }
 
 fn add_parent(cx: &mut Context<'_>, state: &mut RunState, parent: Waiter) -> Result<(), CallError> {

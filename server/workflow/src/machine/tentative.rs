@@ -9,7 +9,8 @@ use callboard_proto::host::v1::WorkflowRequest;
 use callboard_types::Tick;
 
 use super::{
-    history::History, late_outcomes, lifecycle::warn, permits, request, sending::release_permit,
+    dropped_signals, history::History, late_outcomes, lifecycle::warn, permits, request,
+    sending::release_permit,
 };
 use crate::{
     context::Context,
@@ -123,6 +124,7 @@ impl Tentative {
         history: &History,
     ) -> Vec<String> {
         self.confirm_releases(cx, state, history);
+        dropped_signals::check(cx, state, history, |it| self.stops(&it.name) && !it.shielded);
         let Self { races, abandoned, mut unbegun, .. } = std::mem::take(self);
         for (race, winner, before) in &races {
             state.operations += 1;

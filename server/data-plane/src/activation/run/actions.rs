@@ -11,8 +11,8 @@ use callboard_types::{
     workflows::{self, *},
 };
 use callboard_workflow::{
-    Context, LIMITER_PREFIX, Limiter, MESSAGE_ACTION, Message, Metadata, Repeats, Run, SEED_ENTRY,
-    STEP_UPDATE_ACTION, Start, Status, Value, Waiter, fork, id_suffix,
+    Address, Context, LIMITER_PREFIX, Limiter, MESSAGE_ACTION, Message, Metadata, Repeats, Run,
+    SEED_ENTRY, STEP_UPDATE_ACTION, Start, Status, Value, Waiter, fork, id_suffix,
 };
 use prost::Message as _;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -102,6 +102,9 @@ pub(in crate::activation) fn handle(
         }
         START | RUN => {
             let input = value_of(call.argument.clone());
+            if let Some((run, sender)) = actor.run().zip(telling_run(call)) {
+                run.on_told_to_start(cx, &sender, &input);
+            }
             let is_new = start(actor, cx, (call, input), None, seed)?;
             return Ok(if action == RUN { Answer::Wait } else { started(actor, id, is_new, None) });
         }
@@ -125,6 +128,18 @@ pub(in crate::activation) fn handle(
             signal(run, cx, call, name, value_of(call.argument.clone())).map(none)
         }
     }
+}
+
+/// Returns the run that has sent a start with a tell.
+fn telling_run(call: &Call) -> Option<Address> {
+    let is_tell =
+        call.metadata.contains_key(SEED_ENTRY) && !call.metadata.contains_key(WAITER_ENTRY);
+    let sender = call.caller().filter(|_| is_tell)?;
+    Some(Address {
+        system: sender.system.to_string(),
+        r#type: sender.actor_type.to_string(),
+        key: sender.key.to_string(),
+    })
 }
 
 fn principal(call: &Call) -> &str {
