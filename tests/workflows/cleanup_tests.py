@@ -63,6 +63,30 @@ def test_a_run_warns_if_a_rollback_ignores_its_patch(app, deployed):
     assert warnings(run, "completed") == ["PATCH_IGNORED"] * (deployed == "v1")
 
 
+HANDLERS = {
+    "a step": ([signal("mail"), step("send", until="never")], True),
+    "a later step": ([signal("mail"), step("a"), step("send", until="never")], True),
+    "a refused step": ([signal("mail"), catch(step("send", until="never")), step("b")], True),
+    "a shielded step": ([signal("mail"), shielded(step("send", ms=1000))], False),
+    "a finished step": ([signal("mail"), step("send"), signal("more")], False),
+    "no signal": ([step("send", until="never")], False),
+}
+
+
+@pytest.mark.parametrize("case", HANDLERS)
+def test_a_loser_that_has_not_finished_the_work_for_its_signal_gives_a_warning(app, case):
+    handler, warns = HANDLERS[case]
+    run = app.start(signal("begin"), race("r", a=handler, b=[signal("end")]))
+    run.signal("begin")
+    run.signal("mail")
+    run.logs("r/a/send")
+    if case == "a finished step":
+        run.waits("r/a/more")
+    run.signal("end")
+    found = [it["message"] for it in run.reaches("completed").get("warnings", [])]
+    assert ['has received the signal "r/a/mail"' in it for it in found] == [True] * warns
+
+
 def test_the_loser_of_a_shielded_race_is_no_clean_up(app):
     run = app.start(shielded(race("r", ack=[signal("ack")], timeout=[sleep("timeout", 300)])))
     assert (run.result()[0][0]["winner"], run.state().get("warnings")) == ("timeout", None)

@@ -15,6 +15,8 @@ pub struct HostSettings {
     pub retention_ms: u64,
     /// For a workflow, a hash of each host's version and code.
     pub builds: Vec<u32>,
+    /// The signals that a workflow declares. It is empty if a host accepts any signal.
+    pub signals: Vec<String>,
     /// True if the workflow's function is replayed after every operation.
     pub always_replays: bool,
     /// The settings of the actions that have any, by action name.
@@ -41,6 +43,7 @@ impl HostSettings {
         state_version: 0,
         retention_ms: 0,
         builds: Vec::new(),
+        signals: Vec::new(),
         always_replays: false,
         actions: BTreeMap::new(),
     };
@@ -51,6 +54,14 @@ impl HostSettings {
         // No version may delete runs that another version keeps.
         self.retention_ms = self.retention_ms.max(other.retention_ms);
         self.always_replays |= other.always_replays;
+        let accepts_any = |it: &Self| !it.builds.is_empty() && it.signals.is_empty();
+        if accepts_any(self) || accepts_any(other) {
+            self.signals.clear();
+        } else {
+            self.signals.extend_from_slice(&other.signals);
+            self.signals.sort_unstable();
+            self.signals.dedup();
+        }
         self.builds.extend(&other.builds);
         self.builds.sort_unstable();
         self.builds.dedup();

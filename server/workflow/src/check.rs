@@ -13,6 +13,8 @@ use crate::{Asked, Blocked, Context, Entry, Now, Run, RunState, Value, Warning};
 pub struct ReplayCheck {
     run: Run,
     system: String,
+    /// The signals that the program declares.
+    signals: Vec<String>,
     /// The number of warnings that the stored run has.
     old_warnings: usize,
 }
@@ -21,7 +23,7 @@ impl ReplayCheck {
     /// Starts a replay. Returns the turn to send, unless the journal cannot be used.
     #[must_use]
     pub fn start(
-        system: String,
+        (system, signals): (String, Vec<String>),
         mut state: RunState,
         journal: Vec<Entry>,
         turn_id: u64,
@@ -34,7 +36,7 @@ impl ReplayCheck {
         state.restarts += 1;
         let old_warnings = state.warnings.len();
         let mut run = Run::load(state);
-        let mut cx = context(&system, now);
+        let mut cx = context(&system, &signals, now);
         run.begin_read();
         run.on_journal(&mut cx, Ok(journal));
         run.make_dry_run();
@@ -48,12 +50,12 @@ impl ReplayCheck {
             ..Turn::default()
         });
         let execution = run.on_dispatched(&cx, turn_id);
-        (Self { run, system, old_warnings }, turn.map(|turn| Turn { execution, ..turn }))
+        (Self { run, system, signals, old_warnings }, turn.map(|turn| Turn { execution, ..turn }))
     }
 
     /// Handles a request, or with `None` only the passing of time. Returns the frames for the host.
     pub fn advance(&mut self, request: Option<WorkflowRequest>, now: Tick) -> Vec<Frame> {
-        let mut cx = context(&self.system, now);
+        let mut cx = context(&self.system, &self.signals, now);
         if let Some(request) = request {
             self.run.on_request(&mut cx, Asked::from(request));
         }
@@ -63,7 +65,7 @@ impl ReplayCheck {
 
     /// Handles the end of the turn.
     pub fn on_result(&mut self, result: TurnResult, now: Tick) {
-        let cx = &mut context(&self.system, now);
+        let cx = &mut context(&self.system, &self.signals, now);
         match result.outcome {
             Some(Outcome::Reply(value)) => self.run.on_result(cx, Ok(Value(value)), String::new()),
             Some(Outcome::Error(error)) => self.run.on_result(cx, Err(error), result.stack_trace),
@@ -94,7 +96,7 @@ impl ReplayCheck {
     }
 }
 
-fn context(system: &str, tick: Tick) -> Context<'_> {
+fn context<'a>(system: &'a str, signals: &'a [String], tick: Tick) -> Context<'a> {
     let now = Now { tick, ..Now::default() };
-    Context { actor: [system, "", ""], now, is_crowded: true, ..Context::default() }
+    Context { actor: [system, "", ""], now, signals, is_crowded: true, ..Context::default() }
 }

@@ -59,6 +59,8 @@ pub struct Context<'a> {
     pub has_old_nodes: bool,
     /// True if the function is replayed after every operation.
     pub always_replays: bool,
+    /// The signals that the connected hosts declare. It is empty if one of them accepts any signal.
+    pub signals: &'a [String],
     /// A hash of the version and the code of each connected host.
     pub builds: &'a [u32],
     /// The same for the execution's host, or 0 if it has reported neither.

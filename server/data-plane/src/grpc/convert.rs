@@ -256,6 +256,8 @@ pub fn host_settings(from: &pb::ActorTypeDefinition) -> Result<HostSettings, Cal
     let mut to = HostSettings { state_version: from.state_version, ..HostSettings::default() };
     let of_runs = from.workflow.as_ref().map(|workflow| workflow.retention_ms);
     to.retention_ms = of_runs.or(from.stream.map(|stream| stream.retention_ms)).unwrap_or(0);
+    to.signals =
+        from.workflow.iter().flat_map(|it| &it.signals).map(|it| it.name.clone()).collect();
     for action in &from.actions {
         let policy = action.retry.as_ref();
         if policy.is_none() && action.turn_timeout_ms == 0 && !action.streaming {

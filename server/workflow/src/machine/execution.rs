@@ -14,12 +14,13 @@ use super::{
     custom_status::CustomStatus,
     deferred::Deferred,
     delivery::{Delivery, Progress, Scope},
+    dropped_signals,
     ending::End,
     foreign,
     history::History,
     host::HostLink,
     idle::{self, Divergence},
-    last_request::{LastRequest, warn_of_clean_up},
+    last_request::{LastRequest, check_refused},
     lifecycle, matching, own_permits,
     permits::{self, ExpectedReleases, HoldAndWait},
     reports,
@@ -269,9 +270,7 @@ impl Execution {
     }
 
     fn on_refused(&mut self, cx: &mut Context<'_>, state: &mut RunState, asked: Asked, stop: Stop) {
-        if asked.request.shielded {
-            warn_of_clean_up(cx, state, &asked.request.name);
-        }
+        check_refused(cx, state, &self.history, &asked.request);
         // A branch that ignores these errors would keep the host and the node busy, so it gets no response.
         if !self.compensation.count_refusal() {
             let Asked { request, .. } = &asked;
@@ -572,6 +571,7 @@ impl Execution {
     fn on_settled(&mut self, cx: &mut Context<'_>, state: &mut RunState) {
         self.status.store(cx, state);
         matching::check_patches(cx, state, &self.history);
+        dropped_signals::check_unread(cx, state);
     }
 
     pub(super) fn mismatch(&self) -> Option<Box<Blocked>> {

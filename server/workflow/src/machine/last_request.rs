@@ -14,11 +14,12 @@ use super::{
     lifecycle,
     operations::Outcome as OperationOutcome,
     pacing::Pacing,
+    request::identify,
 };
 use crate::{
     context::Context,
     journal::Kind,
-    pending::{Pending, Stop},
+    pending::{Pending, Phase, Stop},
     state::RunState,
     value::{Failure, Value},
 };
@@ -114,7 +115,7 @@ impl LastRequest {
     ) -> Option<End> {
         if !self.is_failure(state) {
             warn_of_unfinished_loser(cx, state, history);
-            dropped_signals::check(cx, state, history, |_| true);
+            dropped_signals::check_stopped(cx, state, history, |it| it.state == Phase::Queued);
         }
         let may_restart = self.may_restart(state);
         let WorkflowRequest { index, request, .. } = self.request;
@@ -173,8 +174,24 @@ fn warn_of_unfinished_loser(cx: &mut Context<'_>, state: &mut RunState, history:
     lifecycle::warn(cx, state, "STEP_NOT_AWAITED", text);
 }
 
+/// Warns if a refused operation was a clean-up, or the work for a signal.
+pub(super) fn check_refused(
+    cx: &mut Context<'_>,
+    state: &mut RunState,
+    history: &History,
+    request: &WorkflowRequest,
+) {
+    if request.shielded {
+        return warn_of_clean_up(cx, state, &request.name);
+    }
+    let operation = identify(request).map(|(kind, _)| (kind, request.name.as_str()));
+    let dropped =
+        dropped_signals::of_losers(history, operation.into_iter(), |it| history.is_loser(it));
+    dropped_signals::report(cx, state, dropped);
+}
+
 /// Warns that the end of the function has stopped or refused a shielded operation.
-pub(super) fn warn_of_clean_up(cx: &mut Context<'_>, state: &mut RunState, name: &str) {
+fn warn_of_clean_up(cx: &mut Context<'_>, state: &mut RunState, name: &str) {
     let text = format!(
         "the end of the function has stopped the shielded operation {name:?} of another branch. Wait for that branch, move \
          its clean-up into the function, or use `undo`"

@@ -115,6 +115,17 @@ impl Tentative {
         });
     }
 
+    fn check_signals(&self, cx: &mut Context<'_>, state: &mut RunState, history: &History) {
+        let stopped = state.waiting.iter().filter(|it| !it.shielded && it.stop.is_none());
+        let undelivered = history.unfixed_outcomes().filter(|it| !it.shielded);
+        let operations = (stopped.map(|it| (it.kind, it.name.as_str())))
+            .chain(undelivered.filter_map(|it| Some((it.kind?, it.name.as_str()))));
+        let dropped = dropped_signals::of_losers(history, operations, |name| self.has_lost(name));
+        dropped_signals::report(cx, state, dropped);
+        let is_abandoned = |it: &Pending| self.abandoned.contains(&it.name) && !it.shielded;
+        dropped_signals::check_stopped(cx, state, history, is_abandoned);
+    }
+
     /// Stores the decisions, and stops the operations that they end. Returns the names of the new entries whose
     /// outcomes the function has already received.
     pub(super) fn confirm(
@@ -124,7 +135,7 @@ impl Tentative {
         history: &History,
     ) -> Vec<String> {
         self.confirm_releases(cx, state, history);
-        dropped_signals::check(cx, state, history, |it| self.stops(&it.name) && !it.shielded);
+        self.check_signals(cx, state, history);
         let Self { races, abandoned, mut unbegun, .. } = std::mem::take(self);
         for (race, winner, before) in &races {
             state.operations += 1;

@@ -147,8 +147,11 @@ impl Replays<'_> {
         self.last_turn_id += 1;
         let turn_id = self.last_turn_id;
         let system = run.actor.system.clone();
+        let workflows =
+            self.session.registration.types.iter().filter_map(|it| it.workflow.as_ref());
+        let signals = workflows.flat_map(|it| &it.signals).map(|it| it.name.clone()).collect();
         let (replay, turn) =
-            ReplayCheck::start(system, run.state, run.journal, turn_id, Tick::now());
+            ReplayCheck::start((system, signals), run.state, run.journal, turn_id, Tick::now());
         self.running.insert(turn_id, (name_of(&run.actor), replay));
         let Some(turn) = turn else { return Ok(()) };
         let turn = Turn {

@@ -61,6 +61,7 @@ pub(super) fn context<'a>(env: Env<'a>, actor: &WorkflowActor) -> Context<'a> {
         is_cut_off: env.store_is_unusable || env.quiet,
         has_old_nodes: env.before_version_15,
         always_replays: env.settings.always_replays,
+        signals: &env.settings.signals,
         builds: &env.settings.builds,
         build: host.map_or(0, |host| host.info.build),
         is_proxied: host.is_some_and(|host| host.info.is_proxy()),
