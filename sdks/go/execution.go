@@ -43,6 +43,7 @@ type execution struct {
 	finishing    atomic.Bool
 	finished     chan turnOutcome
 	restored     sync.Map // from each *error that errors.As has constructed to its operation's *Error
+	originals    errorchain.Originals
 
 	// The scheduler's lock guards these fields.
 	requests      requestTable
@@ -183,7 +184,7 @@ func (x *execution) errorOf(response *hostv1.WorkflowResponse) error {
 		return nil
 	}
 	failure.cause = errorchain.Decode(response.ErrorClass, errorchain.Owner{
-		Outer: failure, Unrelated: ErrSuspended,
+		Outer: failure, Original: x.originals.Of(response.ErrorClass), Unrelated: ErrSuspended,
 		Restored:  func(own error) { x.restored.Store(&own, failure) },
 		Warn:      func(message string) { x.warn(branches.ErrorNotRestored, message) },
 		Unmatched: func(message string) { x.warn(branches.ErrorUnmatched, message) },

@@ -428,6 +428,7 @@ func TestTheFirstExecutionWarnsOfWhatAStepCaptures(t *testing.T) {
 	maps.Copy(cases, unstableValues)
 	maps.Copy(cases, testsOfOutcomes)
 	maps.Copy(cases, restarts)
+	maps.Copy(cases, hiddenChanges)
 	flow := callboard.NewWorkflow[basket, none]("Flow")
 	node := callboardtest.Start(t, flow.Define(func(wf *workflow, in basket) (none, error) { return none{}, cases[wf.ID()].run(wf, in) }))
 	for name, it := range cases {

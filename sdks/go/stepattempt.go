@@ -75,6 +75,7 @@ func (a *stepAttempt) run() {
 			failure, stack := describeFailure(err)
 			span.SetStatus(codes.Error, failure.Message)
 			report = &hostv1.StepReport{Outcome: &hostv1.StepReport_Error{Error: failure}, StackTrace: stack, ErrorClass: errorchain.Encode[*Error](err)}
+			x.originals.Add(report.ErrorClass, err)
 		}
 		span.End()
 		a.updates.End(report)

@@ -3,6 +3,7 @@ package errorchain
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"reflect"
 	"slices"
@@ -22,6 +23,7 @@ type matcher interface{ Is(error) bool }
 // Owner connects stored errors to their operation.
 type Owner struct {
 	Outer     error        // the operation's error
+	Original  error        // the error that was stored, if this process still has it
 	Unrelated error        // a target that no stored error matches
 	Restored  func(error)  // receives each error that errors.As constructs
 	Warn      func(string) // is called when the original error might have given another answer
@@ -90,6 +92,10 @@ func (s stored) Is(target error) bool {
 	for _, inner := range s.chain(nil) {
 		switch l := inner.link(); {
 		case l.describes(target):
+			if s.tree.Original != nil && !errors.Is(s.tree.Original, target) {
+				s.tree.Warn("errors.Is has matched another error with the same type and text, which is all that the journal holds; " +
+					"give each sentinel its own text")
+			}
 			return true
 		case slices.Contains(sentinels, target):
 			if slices.Contains(l.Matches, target.Error()) {

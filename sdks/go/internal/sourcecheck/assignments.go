@@ -22,8 +22,11 @@ const (
 // writesThrough matches the functions that write to the pointers that they receive.
 var writesThrough = regexp.MustCompile(`^(Unmarshal|Decode|Scan|Sscan|Fscan|Fprint|Read|Get|Select|Find|First|Load|Store|Add)`)
 
+// writesToFirst matches the functions that write to their first argument.
+var writesToFirst = regexp.MustCompile(`^(Copy|Fprint|Write|Execute|NewEncoder|NewWriter|Push|Pop|Init|Fix)`)
+
 // changesHolder matches the methods that change a value of a [holderType].
-var changesHolder = regexp.MustCompile(`^(Add|Store|Swap|CompareAnd|LoadOr|LoadAnd|Delete|Write|Reset)`)
+var changesHolder = regexp.MustCompile(`^(Add|Store|Swap|CompareAnd|LoadOr|LoadAnd|Del|Write|Reset|Set|Sub|Mul|Div|Quo|Push|Remove|ReadFrom)`)
 
 // findLostAssignment describes a variable that the step of an operation assigns and that other code reads, if there is one.
 func findLostAssignment(f *function, operation *ast.CallExpr) string {
@@ -33,8 +36,21 @@ func findLostAssignment(f *function, operation *ast.CallExpr) string {
 				return message
 			}
 		}
+		if factory, ok := argument.(*ast.CallExpr); ok && returnsStep(f, factory) {
+			for _, target := range targetsOf(f.program, factory, 0) {
+				if variable := f.owner(target); variable != nil && isLost(f, variable, factory, nil) {
+					return describeLoss(f, variable, target)
+				}
+			}
+		}
 	}
 	return findLossIn(f, stepsOf(f, operation))
+}
+
+// returnsStep reports whether a call creates the body of a step.
+func returnsStep(f *function, call *ast.CallExpr) bool {
+	body, ok := underlying(f.info.TypeOf(call)).(*types.Signature)
+	return ok && body.Params().Len() > 0 && pointsTo(body.Params().At(0).Type(), "StepContext")
 }
 
 func findLostReceiver(f *function, method *ast.SelectorExpr) string {
@@ -75,7 +91,7 @@ func findLossIn(f *function, steps []*ast.FuncLit) string {
 		for _, body := range code {
 			for node := range ast.Preorder(body) {
 				for _, target := range append(targetsOf(f.program, node, 0), changedHolders(f, node)...) {
-					if variable := f.owner(target); variable != nil && isLost(f, variable, target, code) {
+					if variable := changedBy(f, target, code); variable != nil && isLost(f, variable, target, code) {
 						return describeLoss(f, variable, target)
 					}
 				}
@@ -85,9 +101,25 @@ func findLossIn(f *function, steps []*ast.FuncLit) string {
 	return ""
 }
 
+// changedBy returns the variable of a target, or the one from which the step has taken that pointer.
+func changedBy(f *function, target ast.Expr, code []*ast.FuncLit) *types.Var {
+	variable := f.owner(target)
+	isLocal := func(body *ast.FuncLit) bool { return contains(body, variable.Pos()) }
+	for variable != nil && f.variable(target) == nil && f.sources[variable] != nil && slices.ContainsFunc(code, isLocal) {
+		variable = f.owner(f.sources[variable])
+	}
+	return variable
+}
+
 func changedHolders(f *function, node ast.Node) []ast.Expr {
 	if send, ok := node.(*ast.SendStmt); ok && hasData(f.info.TypeOf(send.Value)) {
 		return []ast.Expr{&ast.StarExpr{Star: send.Pos(), X: send.Chan}}
+	}
+	if call, ok := node.(*ast.CallExpr); ok && len(call.Args) > 0 {
+		importPath, name := f.callee(call)
+		if writesToFirst.MatchString(name) && (f.holders[f.owner(call.Args[0])] || importPath == "container/heap") {
+			return []ast.Expr{&ast.StarExpr{Star: call.Args[0].Pos(), X: call.Args[0]}}
+		}
 	}
 	method, ok := node.(*ast.SelectorExpr)
 	if !ok {

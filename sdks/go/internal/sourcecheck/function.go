@@ -10,7 +10,8 @@ import (
 )
 
 // holderType matches the type or the creation of a value that only holds data. The loader does not know these types.
-var holderType = regexp.MustCompile(`^(&|new\()?(atomic\.[A-Z]\w+|sync\.Map|strings\.Builder|bytes\.Buffer)([{\[)]|$)`)
+var holderType = regexp.MustCompile(`^(&|new\(|make\()?(atomic\.[A-Z]\w+|sync\.Map|strings\.Builder|bytes\.(New)?Buffer\w*|` +
+	`url\.Values|http\.Header|big\.(New)?(Int|Float|Rat)|list\.(List|New))([{\[(),]|$)`)
 
 // function is an outermost function that receives a workflow's handle. A replay creates its variables again.
 type function struct {

@@ -78,6 +78,33 @@ func (p *program) picksOf(body *ast.BlockStmt, condition ast.Expr) (picks []assi
 	return picks
 }
 
+// sharesOf returns the map entries that a loop computes from a running total, such as the rest of a budget.
+func (p *program) sharesOf(loop *ast.RangeStmt) (shares []ast.Expr) {
+	running := map[*types.Var]bool{}
+	for node := range ast.Preorder(loop.Body) {
+		statement, isAssignment := node.(*ast.AssignStmt)
+		for _, it := range assignmentsOf(node) {
+			total := p.variable(it.target)
+			if total != nil && !contains(loop, total.Pos()) && (!isAssignment || statement.Tok != token.ASSIGN) {
+				running[total] = true
+			}
+		}
+	}
+	for node := range ast.Preorder(loop.Body) {
+		for _, it := range assignmentsOf(node) {
+			if !slices.ContainsFunc(p.variablesIn(it.value), func(used *types.Var) bool { return running[used] }) {
+				continue
+			}
+			if element, ok := it.target.(*ast.IndexExpr); ok && p.isMap(element.X) {
+				shares = append(shares, element)
+			} else if local := p.variable(it.target); local != nil && contains(loop, local.Pos()) {
+				running[local] = true
+			}
+		}
+	}
+	return shares
+}
+
 // isSearch reports whether a condition looks for an entry with a given property, which is usually unique.
 func isSearch(condition ast.Expr) bool {
 	comparison, ok := condition.(*ast.BinaryExpr)

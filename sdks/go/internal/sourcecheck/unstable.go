@@ -15,7 +15,8 @@ import (
 
 var (
 	// generates matches the functions whose results differ in every call.
-	generates = regexp.MustCompile(`^(time\.(Now|Since|Until)|rand\.(N|Int\w*|Uint\w*|Float\w*|Perm|Text|Shuffle|Read)|` +
+	generates = regexp.MustCompile(`^(time\.(Since|Until)|\w+\.Now|os\.(MkdirTemp|CreateTemp|Getpid|Hostname)|` +
+		`rand\.(N|Int\w*|Uint\w*|Float\w*|Perm|Text|Shuffle|Read)|` +
 		`uuid\.New(String|Random|UUID|V[467])?|ulid\.Make|k?[sx]u?id\.New)$`)
 	iteratesMap = regexp.MustCompile(`^maps\.(Keys|Values|All)$`)
 	// storesFirstValue has the operations that ignore their arguments in a replay.
@@ -84,10 +85,17 @@ func (u *unstable) spread(node ast.Node) {
 			for _, it := range u.f.picksOf(node.Body, nil) {
 				u.mark(it.target, u.originOf(it.value))
 			}
+			for _, share := range u.f.sharesOf(node) {
+				u.mark(share, from)
+			}
 		} else if from != nil && u.yieldsFirst(node) {
 			u.mark(node.Key, from)
 		}
 		u.mark(node.Value, from)
+	case *ast.IncDecStmt:
+		if counter := u.f.owner(node.X); isGlobal(counter) && !u.f.isIgnored(node.Pos()) {
+			u.mark(node.X, &origin{node.Pos(), "the counter " + counter.Name()})
+		}
 	case *ast.CallExpr:
 		if from := u.sourceOf(node); from != nil && (from.function == "rand.Read" || from.function == "rand.Shuffle") && len(node.Args) > 0 {
 			for _, variable := range u.f.variablesIn(node.Args[len(node.Args)-1]) {
@@ -100,6 +108,10 @@ func (u *unstable) spread(node ast.Node) {
 			u.mark(it.target, from)
 		}
 	}
+}
+
+func isGlobal(variable *types.Var) bool {
+	return variable != nil && variable.Kind() == types.PackageVar
 }
 
 // yieldsFirst reports whether the first variable of a loop has an element, as for an iterator, and not an index.
@@ -143,6 +155,12 @@ func (u *unstable) sourceOf(call *ast.CallExpr) *origin {
 		return &origin{call.Pos(), function}
 	case iteratesMap.MatchString(function):
 		return &origin{position: call.Pos()}
+	}
+	// A clock behind an interface has this method. That of a workflow takes a name.
+	if method, ok := call.Fun.(*ast.SelectorExpr); ok && method.Sel.Name == "Now" && len(call.Args) == 0 {
+		if target := u.f.target(call); u.f.declarations[target] == nil {
+			return &origin{call.Pos(), types.ExprString(method)}
+		}
 	}
 	return u.helpers.of(u.f.program, u.f.declarations[u.f.target(call)])
 }
@@ -208,7 +226,7 @@ func (u *unstable) checkDecisions() (findings []Finding) {
 				continue
 			}
 			reason := branches.NativeRandom
-			if strings.HasPrefix(from.function, "time.") {
+			if strings.HasPrefix(from.function, "time.") || strings.HasSuffix(from.function, ".Now") {
 				reason = branches.NativeClock
 			}
 			findings = append(findings, Finding{reason, fmt.Sprintf("the %s at %s uses %s at %s, which differs in a replay; get "+
