@@ -120,7 +120,7 @@ func restore[T any](x *execution, kind valueKind, name string, payload *Payload)
 		x.reportFields(branches.FieldNotRestored, subject, renamedFields[T](payload, exactjson.LacksNothing))
 	default: // a reply often has further fields, and omits empty ones
 		x.reportFields(branches.FieldNotRestored, subject, renamedFields[T](payload, exactjson.LacksRequired))
-		x.reportFields(branches.FieldIgnored, "the result of a call or a child", renamedFields[T](payload, exactjson.LacksAny))
+		x.reportFields(branches.FieldIgnored, "the result of a call or a child", renamedFields[T](payload, exactjson.LacksNothing))
 	}
 	return value, err
 }

@@ -150,3 +150,29 @@ func TestOnlyARemovedFieldOfAnInputOrASignalWarns(t *testing.T) {
 		})
 	}
 }
+
+func asking[Out any]() callboard.AnyType {
+	return callboard.NewWorkflow[none, string]("Flow").Define(func(wf *workflow, _ none) (string, error) {
+		if _, err := callboard.NewWorkflow[none, Out]("Quote").Child("", none{}).Call(wf, "quote"); err != nil {
+			return "", err
+		}
+		return "", wf.Sleep("deploy", time.Hour)
+	})
+}
+
+func TestOnlyARemovedFieldOfAChildsResultWarns(t *testing.T) {
+	type order struct{ Item string }
+	type gift struct{ Item, Gift string }
+	flow := callboard.NewWorkflow[none, string]("Flow")
+	quote := callboard.NewWorkflow[none, gift]("Quote").Define(func(*workflow, none) (gift, error) { return gift{"tea", "yes"}, nil })
+	for warning, before := range map[string]callboard.AnyType{`has the field "Gift"`: asking[gift](), "[]": asking[order]()} {
+		node := callboardtest.Start(t, quote, before)
+		call(t, node.Client, flow.Start, none{})
+		node.Settle()
+		node.Deploy(quote, asking[order]())
+		node.Advance(time.Hour)
+		_, err := flow.Result(t.Context(), node.Client, "k")
+		ok(t, err)
+		failsWith(t, fmt.Errorf("%v", call(t, node.Client, flow.Status, none{}).Warnings), warning)
+	}
+}

@@ -152,6 +152,30 @@ internal static class WorkflowValueTests
         Contains("The stored result of the operation quote has the field amount", await WarningsAsync(node));
     }
 
+    public static async Task OnlyARemovedFieldOfAChildsResultWarns()
+    {
+        static async Task<string> WarningsOfAsync<TOld, TNew>()
+        {
+            var isDeployed = false;
+            await using var node = await TestNode.StartAsync(new ActorHost().Add<Quoter>().Add(() => new InlineWorkflow(async (wf, _) =>
+            {
+                await (isDeployed
+                    ? (Task)wf.ChildAsync("quote", new WorkflowRef<string, TNew>(nameof(Quoter)), "")
+                    : wf.ChildAsync("quote", new WorkflowRef<string, TOld>(nameof(Quoter)), ""));
+                await wf.SleepAsync("deploy", Day);
+                return "";
+            })));
+            await Run(node).StartAsync("");
+            await node.SettleAsync();
+            isDeployed = true;
+            await node.AdvanceAsync(Day);
+            await Run(node).ResultAsync();
+            return await WarningsAsync(node);
+        }
+        Contains("The result of a call or a child has the field amount", await WarningsOfAsync<Quote, Removed>());
+        Equal("", await WarningsOfAsync<Removed, Removed>());
+    }
+
     public static async Task AnIgnoredFieldOfAnInputOrASignalWarnsOnlyAfterADeploy()
     {
         static async Task<string> WarningsOfAsync<TOld, TNew>() where TOld : class, new() where TNew : class, new()

@@ -19,6 +19,7 @@ import pytest
 from pydantic import BaseModel, model_validator
 
 from callboard import CallError, RetryPolicy, Signal, Workflow, errorchanges, workflow
+from callboard.codec import JsonCodec
 from callboard.testing import TestNode
 from callboard.workflowdef import WorkflowDef
 from real_node import warnings_of
@@ -441,3 +442,51 @@ async def a_renamed_class_or_field_of_an_error_is_reported(deploy: str, install:
         warnings = await warnings_of(run)
     assert warnings.partition(":")[0] == ("ERROR_NOT_RESTORED" if expected else "")
     assert expected in warnings
+
+
+@pytest.mark.parametrize("is_removed", [True, False])
+async def a_removed_field_of_a_childs_result_is_reported(is_removed: bool) -> None:
+    @workflow
+    async def quote(wf: Workflow, _: None) -> dict[str, str]:
+        return {"item": "tea", "gift": "yes", "trace": "always ignored"}
+
+    def reading(*fields: str) -> Any:
+        child = WorkflowDef[None, Any]("quote", result=JsonCodec(make_dataclass("Quote", fields)))
+
+        async def flow(wf: Workflow, _: None) -> None:
+            await wf.child("quote", child, None)
+            await wf.signal("go")
+
+        return workflow(flow)
+
+    async with TestNode(quote, reading("item", "gift")) as node:
+        run = WorkflowDef[Any, None]("flow").ref(node.client, "r")
+        await run.start(None)
+        await node.settle()
+        await node.deploy(quote, reading("item") if is_removed else reading("item", "gift"))
+        await run.signal("go")
+        await run.result()
+        warnings = await warnings_of(run)
+    expected = "FIELD_NOT_RESTORED: the result of a call or a child has the field 'gift'"
+    assert warnings.partition(",")[0] == expected * is_removed
+
+
+@pytest.mark.parametrize("deployed", [["approve", "go"], ["approved", "go"], []])
+async def an_unread_signal_that_a_deploy_has_renamed_is_reported(deployed: list[str]) -> None:
+    def declaring(names: list[str]) -> Any:
+        async def flow(wf: Workflow, _: None) -> None:
+            await wf.signal("go")
+
+        return workflow(signals=[Signal(name) for name in names])(flow)
+
+    async with TestNode(declaring(["approve", "go"])) as node:
+        run = WorkflowDef[Any, None]("flow").ref(node.client, "r")
+        await run.start(None)
+        await run.signal("approve")
+        await node.settle()
+        await node.deploy(declaring(deployed))
+        await run.signal("go")
+        await run.result()
+        warnings = await warnings_of(run)
+    expected = 'SIGNAL_REMOVED: the run has an unread signal "approve"'
+    assert warnings.partition(",")[0] == expected * ("approved" in deployed)

@@ -9,6 +9,7 @@ import { messageOf } from "./errors.js";
 import type { Payload } from "./gen/callboard/type/v1/type_pb.js";
 import { readJson } from "./json/read.js";
 import { writeJson } from "./json/write.js";
+import type { Schema } from "./schema.js";
 
 /** Converts values of one type to and from payloads. `encode` accepts `Init`, and `decode` returns `Value`. */
 export interface Codec<Value, Init = Value> {
@@ -16,6 +17,8 @@ export interface Codec<Value, Init = Value> {
   readonly typeName: string;
   /** The descriptor of the protobuf message; undefined for JSON. */
   readonly schema: DescMessage | undefined;
+  /** The schema that validates a JSON reply. @internal */
+  readonly replySchema?: Schema;
   /** Encodes a value. Returns undefined for "no value". */
   encode(value: Init): Payload | undefined;
   /**

@@ -93,6 +93,7 @@ export function replyCodec(schema: Schema): Codec<unknown> {
   const baseCodec = jsonCodec<unknown>("reply");
   return {
     ...baseCodec,
+    replySchema: schema,
     encode: (value) => baseCodec.encode(replyInput(schema, validated(schema, inputFor(schema, value), "reply"))),
     decode: (payload) => {
       const json = baseCodec.decode(payload);

@@ -265,3 +265,21 @@ for (const [input, result, warning] of DEPLOYS) {
     assert.match(await warningsOf(run), warning);
   });
 }
+
+for (const [deployed, warning] of [[NEW, /^FIELD_NOT_RESTORED: the result of a child has the field "coupon"/], [OLD, /^$/]] as const) {
+  test(`a deploy of a child's schema warns with ${warning}`, async () => {
+    const child = defineWorkflow({ name: "Quote", run: async () => ({ coupon: "X", trace: "always ignored" }) });
+    const parent = (result: z.ZodType<any>) => {
+      const quote = defineWorkflow({ name: "Quote", result, run: async () => ({}) });
+      return defineWorkflow({ name: "Parent", run: (wf) => wf.child("quote", quote, undefined).then(() => wf.signal("go")) });
+    };
+    await node.deploy([], [child, parent(OLD)]);
+    const run = node.client.workflow(parent(OLD), randomUUID());
+    await run.start(undefined);
+    await node.settle();
+    await node.deploy([], [child, parent(deployed)]);
+    await run.signal("go");
+    await run.result();
+    assert.match(await warningsOf(run), warning);
+  });
+}

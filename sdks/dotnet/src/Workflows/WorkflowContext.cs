@@ -204,7 +204,7 @@ public sealed class WorkflowContext
             guard.OnRenamedField($"stored result of the operation {name}", field);
         }
         // A reply often has further fields, and omits empty ones.
-        foreach (var ignored in kind is "call" or "child" ? RenamedFields.Find(stored, typeof(T)).Distinct().Take(IgnoredFieldsMax) : [])
+        foreach (var ignored in kind is "call" or "child" ? RenamedFields.Find(stored, typeof(T), Lacking.Nothing).Distinct().Take(IgnoredFieldsMax) : [])
         {
             guard.OnIgnoredField("result of a call or a child", ignored);
         }

@@ -116,6 +116,11 @@ def restore(
         # After a rollback, old code would lose a new field when it passes a step's result on.
         fields = detector.renamed_fields(payload, value, counts_removed=kind == "step")
         _warn_of_renamed(execution, f"the stored result of operation {name!r}", fields)
+    if detector is not None and kind != "step":
+        # A reply often has further fields, so the node compares the executions.
+        fields = detector.ignored_fields(payload, value)
+        for message in describe_fields("the result of a call or a child", fields):
+            execution.warn("FIELD_IGNORED", message, key=message)
     return value
 
 

@@ -304,7 +304,7 @@ export class WorkflowExecution implements BranchObserver {
     try {
       const payload = response.case === "value" ? response.value : undefined;
       const value = this.decode(codec, payload);
-      this.checkDropped("the result of a step", type, payload, value);
+      this.checkDropped(`the result of a ${kind}`, type, payload, value);
       return value;
     } catch (error) {
       const finding = `${SUBJECTS[kind]} "${name}" does not fit its type`;

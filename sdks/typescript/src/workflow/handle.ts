@@ -343,7 +343,8 @@ export class Workflow<Signals = AnySignals, Input = unknown, Status = unknown> {
       const inverse = undo(result);
       return inverse ? this.#request({ name: order.name }, this.#callRequest("call", inverse, metadata), ignore) : this.#undoStep(order, ignore);
     });
-    return this.#request({ ...operation, undo: compensation }, this.#callRequest(kind, call, metadata), (frame) => this.#execution.restore(kind, operation.name, output, frame));
+    const read = (frame: WorkflowResponse) => this.#execution.restore(kind, operation.name, output, frame, output.replySchema);
+    return this.#request({ ...operation, undo: compensation }, this.#callRequest(kind, call, metadata), read);
   }
 
   #callRequest(kind: "call" | "tell" | "child", { target, action, argument }: Call, metadata: Readonly<Record<string, string>> = {}): Request {

@@ -71,7 +71,7 @@ public final class StepContext {
   /** Returns the last heartbeat of the earlier attempts, for a generic type. */
   public <T> Optional<T> checkpoint(Codec<T> codec) {
     Payload stored = attempt.getCheckpoint();
-    return Optional.ofNullable(codec instanceof JsonCodec<T> json ? json.decodeResult(stored, onRenamed, onRenamed) : StepValues.nullable(codec).decode(stored));
+    return Optional.ofNullable(codec instanceof JsonCodec<T> json ? json.decodeCheckpoint(stored, onRenamed) : StepValues.nullable(codec).decode(stored));
   }
 
   /** Returns the token that is cancelled when the attempt must stop. Its thread is then interrupted too. */

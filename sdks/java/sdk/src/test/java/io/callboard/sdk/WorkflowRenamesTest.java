@@ -73,6 +73,21 @@ class WorkflowRenamesTest {
     assertEquals("[]", receive(sent, receiving(Order.class, Order.class), receiving(Extended.class, Extended.class)));
   }
 
+  @Test
+  void onlyARemovedFieldOfAChildsResultWarns() {
+    assertContains("the result of a call or a child has the field \"gift\"", receive(asking(Gift.class), asking(Order.class)));
+    assertEquals("[]", receive(asking(Order.class), asking(Order.class)));
+  }
+
+  private static Host.Builder asking(Class<?> result) {
+    return Host.builder()
+        .workflow(WorkflowType.of("Quote", String.class, Gift.class).define((wf, input) -> new Gift("tea", true)))
+        .workflow(WorkflowType.of("Flow", Object.class, String.class).define((wf, input) -> {
+          wf.child("quote", WorkflowType.of("Quote", String.class, result), "");
+          return wf.signal(GO);
+        }));
+  }
+
   private static <I> Host.Builder receiving(Class<I> input, Class<?> signal) {
     return Host.builder().workflow(WorkflowType.of("Flow", input, String.class).define((wf, value) -> {
       wf.scope("first").signal(Signal.of("charged", signal));

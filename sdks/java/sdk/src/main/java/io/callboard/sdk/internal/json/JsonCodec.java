@@ -215,15 +215,26 @@ public final class JsonCodec<T> implements Codec<T> {
   }
 
   /**
-   * Decodes a checkpoint, or the result of a call or a child. Only a value with unknown fields is inspected further.
+   * Decodes a checkpoint. Only a value with unknown fields is inspected further.
    *
    * @param payload the bytes
    * @param onRenamed receives the old name of a field that a deploy has probably renamed
-   * @param onMaybeRenamed receives it instead if the new field may be one that the encoder omits
    * @return the value
    */
-  public T decodeResult(Payload payload, Consumer<String> onRenamed, Consumer<String> onMaybeRenamed) {
-    return decode(payload, reader, false, onRenamed, onMaybeRenamed);
+  public T decodeCheckpoint(Payload payload, Consumer<String> onRenamed) {
+    return decode(payload, reader, false, onRenamed, onRenamed);
+  }
+
+  /**
+   * Decodes the result of a call or a child.
+   *
+   * @param payload the bytes
+   * @param onRenamed receives the old name of a field that a deploy has probably renamed
+   * @param onUnread receives the name of any other field that the type does not read
+   * @return the value
+   */
+  public T decodeResult(Payload payload, Consumer<String> onRenamed, Consumer<String> onUnread) {
+    return decode(payload, reader, true, onRenamed, onUnread);
   }
 
   /**
