@@ -89,7 +89,7 @@ def test_a_signal_whose_handler_never_gets_its_permit_gives_a_warning(app, key, 
     run.until(lambda state: any(it["state"] == "queued" for it in state.get("waiting", [])))
     run.signal("end")
     warnings = [it["message"] for it in run.reaches("completed").get("warnings", [])]
-    assert ["before its permit came" in it for it in warnings] == [True] * (end != "timeout")
+    assert ["has received the signal" in it for it in warnings] == [True] * (end != "timeout")
 
 
 def waiting(run):

@@ -451,7 +451,8 @@ async def a_removed_field_of_a_childs_result_is_reported(is_removed: bool) -> No
         return {"item": "tea", "gift": "yes", "trace": "always ignored"}
 
     def reading(*fields: str) -> Any:
-        child = WorkflowDef[None, Any]("quote", result=JsonCodec(make_dataclass("Quote", fields)))
+        result = make_dataclass("Quote", [(field, str) for field in fields])
+        child = WorkflowDef[None, Any]("quote", result=JsonCodec(result))
 
         async def flow(wf: Workflow, _: None) -> None:
             await wf.child("quote", child, None)
