@@ -4,7 +4,20 @@ import json
 
 import pytest
 
-from programs import catch, fail, first, op, parallel, race, shielded, signal, sleep, step, version
+from programs import (
+    DAY,
+    catch,
+    fail,
+    first,
+    op,
+    parallel,
+    race,
+    shielded,
+    signal,
+    sleep,
+    step,
+    version,
+)
 
 
 def effects(run):
@@ -61,6 +74,22 @@ def test_a_run_warns_if_a_rollback_ignores_its_patch(app, deployed):
     app.deploy(deployed)
     run.signal("go")
     assert warnings(run, "completed") == ["PATCH_IGNORED"] * (deployed == "v1")
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "warns"), [(None, DAY, True), (DAY, None, True), (DAY, 2 * DAY, False)]
+)
+def test_a_run_warns_if_a_deploy_adds_or_removes_a_timeout(app, old, new, warns):
+    def wait(ms):
+        return [signal("go", **({"timeout_ms": ms} if ms else {}))]
+
+    run = app.start(parallel([version(v1=wait(old), v2=wait(new))], [signal("a"), signal("b")]))
+    run.suspends("go")
+    app.deploy("v2")
+    run.signal("a")
+    run.waits("b").signal("b")
+    run.signal("go")
+    assert warnings(run, "completed") == ["TIMEOUT_CHANGED"] * warns
 
 
 HANDLERS = {

@@ -10,6 +10,7 @@ use super::{
 use crate::{
     context::Context,
     journal::{Kind, label},
+    pending::Phase,
     state::{Blocked, RunState},
     value::Value,
 };
@@ -57,6 +58,7 @@ pub(super) fn check(
     if request.has_undo && known.lacks_undo {
         history.undo.added = Some(name.clone());
     }
+    check_timeout(cx, state, request);
     let Some(Request::Call(call) | Request::Tell(call) | Request::Child(call)) = &request.request
     else {
         return Ok(());
@@ -79,6 +81,22 @@ pub(super) fn check(
         warn(cx, state, "ARGUMENTS_CHANGED", other_arguments(kind, name));
     }
     Ok(())
+}
+
+/// Warns if a deploy has added or removed the timeout of a wait in progress. A duration may differ in each replay.
+fn check_timeout(cx: &mut Context<'_>, state: &mut RunState, request: &WorkflowRequest) {
+    let Some(Request::Signal(wait)) = &request.request else { return };
+    let Some(at) = state.waiting.position(&request.name) else { return };
+    let pending = &state.waiting.0[at];
+    let is_open = pending.state == Phase::Waiting && !pending.has_signal && pending.stop.is_none();
+    if is_open && pending.due_at.is_some() != wait.timeout_ms.is_some() {
+        let text = format!(
+            "a deploy has added or removed the timeout of the wait {:?}, which had already begun and keeps its old \
+             behaviour. Use `callboard workflows fork --before` to begin it again",
+            request.name
+        );
+        warn(cx, state, "TIMEOUT_CHANGED", text);
+    }
 }
 
 /// Keeps a wait from ending without its signal after a deploy has removed its timeout.
