@@ -16,6 +16,7 @@ from typing import Any, Protocol
 from . import foreignwaits
 from .foreignwaits import TOLERATED, ForeignWait
 from .losers import BranchTask, current_branch, mark_lost
+from .nativecalls import NativeCalls
 from .receivers import Receivers
 from .stablesets import NumberedFuture
 from .unawaited import UnawaitedOperations
@@ -52,7 +53,7 @@ class Observer(Protocol):
 class Branches:
     """The tasks of one execution. `loophooks` passes their calls of the event loop to it."""
 
-    def __init__(self, observer: Observer) -> None:
+    def __init__(self, observer: Observer, native_calls: NativeCalls | None) -> None:
         #: True while a callback of the function runs, or an event is handed over.
         self.is_running = False
         #: The foreign wait to whose end the function is reacting, if operations were pending.
@@ -62,6 +63,7 @@ class Branches:
         #: The errors of shielded operations that have ended the losers of `wf.race`.
         self.failed_cleanups: list[BaseException] = []
         self._observer: Observer | None = observer
+        self._native_calls = native_calls
         self._loop = asyncio.get_running_loop()
         self._context = contextvars.Context()
         self._ready: deque[_Callback] = deque()
@@ -98,6 +100,7 @@ class Branches:
     def close(self) -> None:
         """Leaves the remaining tasks to the event loop. Queued callbacks still run."""
         self._observer = None
+        self._native_calls = None
         self.unawaited.clear()
         for task in self._tasks:
             task.allow_pending()
@@ -278,7 +281,11 @@ class Branches:
                 continue
             if self._is_race_decided and self.foreign_cause:
                 context.run(RACED.set, self.foreign_cause)
-            handle._run()
+            if self._native_calls is None:
+                handle._run()
+            else:
+                with self._native_calls.watch():
+                    handle._run()
 
     def _hand_over(self) -> bool:
         """Hands over the next event. Returns False if there is none yet."""

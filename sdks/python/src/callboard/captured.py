@@ -11,6 +11,7 @@ import itertools
 from collections.abc import Callable, Iterable
 from datetime import date, timedelta
 from decimal import Decimal
+from pathlib import PurePath
 from types import CellType, FunctionType
 from typing import Any
 from uuid import UUID
@@ -19,7 +20,7 @@ from uuid import UUID
 _ITEMS_MAX = 32
 _DEPTH_MAX = 5
 _VALUES_MAX = 256
-_SCALARS = (str, bytes, int, float, Decimal, UUID, date, timedelta)
+_SCALARS = (str, bytes, int, float, Decimal, UUID, date, timedelta, PurePath)
 
 
 #: The names of the function's own cells, and the ids of the objects that outlive an execution.

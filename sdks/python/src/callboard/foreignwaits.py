@@ -40,16 +40,16 @@ def running_frames() -> list[FrameType]:
     """Returns the frames of the running task, the outermost first."""
     frames: list[FrameType] = []
     for frame, _ in traceback.walk_stack(sys._getframe()):
-        if _module(frame) == "asyncio.events":
+        if module_of(frame) == "asyncio.events":
             break
-        if _module(frame) not in _HOOKS:
+        if module_of(frame) not in _HOOKS:
             frames.insert(0, frame)
     return frames
 
 
 def place_of(trace: list[tuple[FrameType, int]]) -> str:
     """Returns a text such as ` at shop.py:12` for a traceback, preferably outside libraries."""
-    for frame, line in [entry for entry in trace if not _is_library(entry[0])][-1:] or trace[-1:]:
+    for frame, line in [entry for entry in trace if not is_library(entry[0])][-1:] or trace[-1:]:
         return f" at {os.path.basename(frame.f_code.co_filename)}:{line}"
     return ""
 
@@ -57,8 +57,8 @@ def place_of(trace: list[tuple[FrameType, int]]) -> str:
 def of_caller() -> ForeignWait:
     """Describes the wait that the running code starts."""
     frames = running_frames()
-    callers = [one for one in frames if not _module(one).startswith(("asyncio.", "anyio."))]
-    is_of_library = bool(callers) and _is_library(callers[-1])
+    callers = [one for one in frames if not module_of(one).startswith(("asyncio.", "anyio."))]
+    is_of_library = bool(callers) and is_library(callers[-1])
     return ForeignWait(_describe(frames, "a timer or a thread"), is_of_library or TOLERATED.get())
 
 
@@ -75,8 +75,8 @@ def of_task(task: object) -> str:
 def external_wait(task: object) -> ForeignWait | None:
     """Returns the task's wait for I/O, or for a global lock, event or queue."""
     frames = task_frames(task)
-    is_external = any(_module(frame).startswith(_IO_MODULES) for frame in frames)
-    if frames and _module(frames[-1]) in ("asyncio.locks", "asyncio.queues"):
+    is_external = any(module_of(frame).startswith(_IO_MODULES) for frame in frames)
+    if frames and module_of(frames[-1]) in ("asyncio.locks", "asyncio.queues"):
         lock = frames[-1].f_locals.get("self")
         is_external |= any(one is lock for frame in frames for one in frame.f_globals.values())
     return ForeignWait(of_task(task), is_uncertain=True) if is_external else None
@@ -95,8 +95,8 @@ def task_frames(task: object) -> list[FrameType]:
 def _describe(frames: list[FrameType], construct: str) -> str:
     """Names the innermost frame of the program, and the function that it calls."""
     for frame in reversed(frames):
-        module = _module(frame)
-        if not _is_library(frame):
+        module = module_of(frame)
+        if not is_library(frame):
             return f"{construct} at {os.path.basename(frame.f_code.co_filename)}:{frame.f_lineno}"
         if module == "asyncio.timeouts":
             construct = "asyncio.timeout"
@@ -106,11 +106,13 @@ def _describe(frames: list[FrameType], construct: str) -> str:
     return construct
 
 
-def _module(frame: FrameType) -> str:
+def module_of(frame: FrameType) -> str:
+    """Returns the name of the frame's module."""
     return str(frame.f_globals.get("__name__"))
 
 
-def _is_library(frame: FrameType) -> bool:
-    package = _module(frame).partition(".")[0]
+def is_library(frame: FrameType) -> bool:
+    """Returns whether the frame belongs to an installed package, to asyncio or to the SDK."""
+    package = module_of(frame).partition(".")[0]
     is_installed = f"-packages{os.sep}" in frame.f_code.co_filename
     return is_installed or package in ("asyncio", "callboard", "contextlib")

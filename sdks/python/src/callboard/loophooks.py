@@ -97,9 +97,8 @@ class _Hooks:
         if (owner := _owner(None)) is None:
             return self._create_future()
         future = owner.create_future()
-        if sys._getframe(1).f_code is asyncio.Queue.get.__code__:
-            for branch in ENCLOSING.get():
-                branch.add_queue_wait(future)
+        for branch in ENCLOSING.get():
+            branch.add_future(future, sys._getframe(1))
         return future
 
     def create_task(self, coro: Any, **options: Any) -> Any:

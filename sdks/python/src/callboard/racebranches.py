@@ -9,14 +9,20 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
+from types import FrameType
 from typing import Any, TypeVar
 
+from . import foreignwaits
+from .losers import BranchTask, current_branch
+from .protocol.callboard.host.v1.workflow_pb2 import WorkflowRequest
 from .workflowfailure import describe_unread, failed_operation
 
 T = TypeVar("T")
 
 #: The branches that contain the running code, the outermost first.
 ENCLOSING: ContextVar[tuple[RaceBranch, ...]] = ContextVar("callboard_race", default=())
+
+_PRIMITIVES = ("asyncio.locks", "asyncio.queues")
 
 
 class RaceBranch:
@@ -25,9 +31,13 @@ class RaceBranch:
     def __init__(self, scope: str, warn: Callable[[str, str], None]) -> None:
         self._scope = scope
         self._warn = warn
-        self._has_lost = False
-        self._task: asyncio.Task[Any] | None = None
-        self._queue_waits: list[asyncio.Future[Any]] = []
+        self.has_lost = False
+        self._task: BranchTask | None = None
+        #: The task's latest future of asyncio, with the module that has created it.
+        self._wait: tuple[asyncio.Future[Any], str] | None = None
+        self._has_cancelled_wait = False
+        #: The task's latest operation, if that waits for a signal.
+        self._signal: tuple[str, asyncio.Future[Any]] | None = None
         self._outer_operations: dict[str, asyncio.Future[Any]] = {}
         self._shielded_operations: set[str] = set()
         #: Becomes the execution's list when the branch loses.
@@ -38,7 +48,7 @@ class RaceBranch:
     async def run(self, start: Callable[[], Awaitable[T]]) -> T:
         """Runs the branch's code. It needs its own task."""
         ENCLOSING.set((*ENCLOSING.get(), self))
-        self._task = asyncio.current_task()
+        self._task = current_branch()
         try:
             work = start()
             value = await work
@@ -57,41 +67,83 @@ class RaceBranch:
             )
         return value
 
-    def add_queue_wait(self, wait: asyncio.Future[Any]) -> None:
-        """Adds a wait of `asyncio.Queue.get`, which is cancelled if the branch loses."""
+    def add_future(self, future: asyncio.Future[Any], creator: FrameType) -> None:
+        """Adds a future. The wait for a lock, an event or a queue ends if the branch loses."""
         # A task that the branch has started may serve other branches too.
-        if asyncio.current_task() is not self._task:
+        if self._task is None or current_branch() is not self._task:
             return
-        self._queue_waits = [*(one for one in self._queue_waits if not one.done()), wait]
-        if self._has_lost:
-            wait.cancel()
+        self._wait = (future, foreignwaits.module_of(creator))
+        # A loser that knows of its stop may need a lock for its clean-up.
+        is_cleaning_up = self._has_cancelled_wait or self._task.is_stopped
+        if self.has_lost and (not is_cleaning_up or creator.f_code is asyncio.Queue.get.__code__):
+            self._cancel_wait()
 
-    def add_operation(self, name: str, outcome: asyncio.Future[Any], is_shielded: bool) -> None:
+    def add_operation(self, request: WorkflowRequest, outcome: asyncio.Future[Any]) -> None:
         """Adds an operation that the branch's code has requested."""
+        name = request.name
+        is_shielded = request.shielded
+        if current_branch() is self._task:
+            self._signal = (name, outcome) if request.HasField("signal") else None
         if is_shielded:
             self._shielded_operations.add(name)
         if is_shielded or name.startswith(f"{self._scope}/") or name == "":
             return
         self._outer_operations[name] = outcome
-        if self._has_lost:
+        if self.has_lost:
             self._warn_of_operation(name)
 
     def lose(self, failed_cleanups: list[BaseException]) -> None:
         """Records that another branch has won. The list receives a shielded operation's error."""
         failed_cleanups += self._failed_cleanups
         self._failed_cleanups = failed_cleanups
-        self._has_lost = True
-        for wait in self._queue_waits:
-            wait.cancel()
+        self.has_lost = True
+        if not self._cancel_wait():
+            self._stop_after_shared_future()
         if self._problem is not None:
             self._warn(*self._problem)
         for name, outcome in self._outer_operations.items():
             if not outcome.done():
                 self._warn_of_operation(name)
 
+    def _cancel_wait(self) -> bool:
+        if self._wait is None or self._wait[1] not in _PRIMITIVES or not self._wait[0].cancel():
+            return False
+        self._has_cancelled_wait = True
+        self._check_signal()
+        return True
+
+    def _stop_after_shared_future(self) -> None:
+        """Makes a task that awaits a future of another branch end when that future does."""
+        task = self._task
+        frames = foreignwaits.task_frames(task)
+        awaited = getattr(task, "_fut_waiter", None)
+        if task is None or awaited is None or not frames or foreignwaits.is_library(frames[-1]):
+            return
+        # `gather`, `shield` and the branch's own tasks end with their operations.
+        is_shield = self._wait is not None and self._wait == (awaited, "asyncio.tasks")
+        if is_shield or hasattr(awaited, "_children") or _was_created_by(awaited, task):
+            return
+        # A task postpones its cancellation if its future refuses to be cancelled.
+        awaited.cancel = lambda *_, **__: False
+        try:
+            task.cancel()
+        finally:
+            del awaited.cancel
+        self._check_signal()
+
+    def _check_signal(self) -> None:
+        if self._signal is None or not (outcome := self._signal[1]).done() or outcome.cancelled():
+            return
+        if outcome.result().HasField("value"):
+            self._warn(
+                "STEP_NOT_AWAITED",
+                f"a branch has received the signal {self._signal[0]!r}, and has lost its race "
+                "during its next wait; if the signal's work must finish, do it after the race",
+            )
+
     def _warn_if_lost(self, reason: str, message: str) -> None:
         self._problem = (reason, message)
-        if self._has_lost:
+        if self.has_lost:
             self._warn(reason, message)
 
     def _warn_of_operation(self, name: str) -> None:
@@ -100,3 +152,9 @@ class RaceBranch:
             f"the operation {name!r} continues although its branch {self._scope!r} has lost a "
             "race; use the handle that the branch receives",
         )
+
+
+def _was_created_by(future: object, task: BranchTask) -> bool:
+    while isinstance(future, BranchTask) and future is not task:
+        future = future.creator
+    return future is task

@@ -208,6 +208,8 @@ def _state_of(value: Any) -> list[object]:
         return [value.is_set()]
     if isinstance(value, (io.StringIO, io.BytesIO)):
         return [value.tell()]
+    if hasattr(value, "hexdigest"):
+        return [value.hexdigest()]
     if isinstance(value, (asyncio.Queue, queue.Queue)):
         return [value.qsize()]
     if isinstance(value, random.Random):

@@ -23,7 +23,7 @@ from .execution import Execution
 from .ids import ActorId
 from .protocol.callboard.host.v1 import workflow_pb2 as pb
 from .protocol.callboard.type.v1.type_pb2 import Payload
-from .racebranches import RaceBranch
+from .racebranches import ENCLOSING, RaceBranch
 from .ref import Call, CallOptions, JsonRef
 from .sideeffects import fill_target
 from .stepresults import StepResult, restore
@@ -360,7 +360,9 @@ def _checked(
 ) -> pb.WorkflowResponse:
     error = response.error
     if error.reason == "OPERATION_STOPPED":
-        raise _Stopped(error.code, error.reason, error.message, metadata=error.metadata)
+        # A TimeoutError is also an OSError, which a loser would take for a failure of its step.
+        kind = CallError if any(branch.has_lost for branch in ENCLOSING.get()) else _Stopped
+        raise kind(error.code, error.reason, error.message, metadata=error.metadata)
     if response.HasField("error"):
         raise errorclasses.restore(
             CallError.from_proto(error), response.error_class, execution.warn, is_foreign

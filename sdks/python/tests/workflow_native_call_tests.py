@@ -1,0 +1,102 @@
+"""The clock, random values and files give a warning outside a step, and none inside one."""
+
+from __future__ import annotations
+
+import hashlib
+import logging
+import os
+import random
+import secrets
+import tempfile
+import time
+import uuid
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from datetime import datetime, timezone
+from pathlib import Path
+
+import pytest
+
+from callboard import Workflow, nativecalls, workflow
+from callboard.testing import TestNode
+from real_node import warnings_of
+
+pytestmark = pytest.mark.usefixtures("node_binary")
+
+
+@dataclass
+class Booking:
+    id: uuid.UUID = field(default_factory=uuid.uuid4)
+
+
+class Stamping(logging.Filter):
+    def filter(self, record: logging.LogRecord) -> bool:
+        return datetime.now(timezone.utc).year < 0
+
+
+LOG = logging.getLogger(__name__)
+LOG.addFilter(Stamping())
+CALLS: dict[str, tuple[Callable[[], object], str]] = {
+    "datetime": (
+        lambda: datetime.now(timezone.utc),
+        "NATIVE_CLOCK: the function calls datetime.now",
+    ),
+    "time": (lambda: time.time(), "NATIVE_CLOCK"),
+    "default": (Booking, "NATIVE_RANDOM: the function calls uuid.uuid4"),
+    "random": (lambda: random.random(), "NATIVE_RANDOM"),
+    "choice": (lambda: random.choice("ab"), "NATIVE_RANDOM"),
+    "token": (lambda: secrets.token_hex(), "NATIVE_RANDOM"),
+    "folder": (lambda: tempfile.TemporaryDirectory().cleanup(), "FOREIGN_WAIT"),
+    "file": (lambda: Path(os.devnull).read_bytes(), "FOREIGN_WAIT"),
+    "seeded": (lambda: random.Random(7).choice("ab"), ""),
+    "derived": (lambda: uuid.uuid5(uuid.NAMESPACE_URL, "r"), ""),
+    "measured": (lambda: time.perf_counter(), ""),
+    "logged": (lambda: LOG.error("paid"), ""),
+}
+
+
+async def only_a_call_outside_a_step_gives_a_warning() -> None:
+    @workflow
+    async def flow(wf: Workflow, is_in_step: bool) -> None:
+        call = CALLS[wf.id.removesuffix("!")][0]
+
+        async def body() -> None:
+            call()
+
+        await (wf.step("a", body) if is_in_step else body())
+
+    async with TestNode(flow) as node:
+        for name, (_, warning) in CALLS.items():
+            outside = flow.ref(node.client, name)
+            await outside.run(False)
+            found = await warnings_of(outside)
+            assert found.startswith(warning), name
+            assert bool(found) == bool(warning), found
+            inside = flow.ref(node.client, f"{name}!")
+            await inside.run(True)
+            assert await warnings_of(inside) == ""
+
+
+async def every_run_gets_its_warning_after_a_finding() -> None:
+    @workflow
+    async def flow(wf: Workflow, _: None) -> None:
+        time.time()
+
+    async with TestNode(flow) as node:
+        for number in range(nativecalls.SAMPLE_SIZE + 2):
+            run = flow.ref(node.client, str(number))
+            await run.run()
+        assert (await warnings_of(run)).startswith("NATIVE_CLOCK")
+
+
+async def a_hash_that_a_step_updates_gives_a_warning() -> None:
+    @workflow
+    async def flow(wf: Workflow, _: None) -> str:
+        digest = hashlib.sha256()
+        await wf.step("a", lambda: digest.update(b"a"))
+        return digest.hexdigest()
+
+    async with TestNode(flow) as node:
+        run = flow.ref(node.client, "r")
+        await run.run()
+        assert (await warnings_of(run)).startswith("ARGUMENTS_CHANGED")
