@@ -154,6 +154,17 @@ impl Deliveries {
         self.begin_scan(place, Scope::All, now, fx);
     }
 
+    /// Starts serving a shard without rows. Scans run one at a time, so those of empty shards would delay all timers.
+    pub fn open_empty(
+        &mut self,
+        place: TypeShard,
+        epoch: Epoch,
+        (system, actor_type): (Arc<str>, Arc<str>),
+    ) {
+        self.close(place);
+        self.shards.insert(place, Shard::empty(epoch, system, actor_type));
+    }
+
     /// Stops serving a shard. Its next owner delivers its rows.
     pub fn close(&mut self, place: TypeShard) {
         if self.shards.remove(&place).is_none() {

@@ -197,12 +197,21 @@ impl DeliveryRunner {
 
     // === shards ===
 
-    /// Starts delivering the outbox rows of a claimed shard.
-    pub(super) fn open(&mut self, cx: &mut Context, shard: TypeShard, epoch: Epoch) {
+    /// Starts delivering the outbox rows of a claimed shard. `is_empty` is true if it is known to have none.
+    pub(super) fn open(
+        &mut self,
+        cx: &mut Context,
+        shard: TypeShard,
+        epoch: Epoch,
+        is_empty: bool,
+    ) {
         let Some(actor_type) = cx.shards.actor_type(shard.0) else { return };
         let view = &actor_type.runtime.view;
         let names = (Arc::clone(&view.system), Arc::clone(&view.name));
-        self.step(cx, |machine, now, fx| machine.open(shard, epoch, names, now, fx));
+        self.step(cx, |machine, now, fx| match is_empty {
+            true => machine.open_empty(shard, epoch, names),
+            false => machine.open(shard, epoch, names, now, fx),
+        });
     }
 
     /// Stops delivering the outbox rows of a shard.

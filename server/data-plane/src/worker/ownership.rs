@@ -169,8 +169,10 @@ impl Ownership {
                     state.claimed_at = executor.cx.round.now;
                     state.low_water = state.low_water.max(low_water);
                     state.next_sequence = state.next_sequence.max(next_sequence);
+                    // A row that this worker has numbered in the epoch may have been committed after the claim's read.
+                    let is_empty = last_row == 0 && state.next_row <= first_sequence(epoch);
                     state.next_row = state.next_row.max(last_row + 1).max(first_sequence(epoch));
-                    executor.deliveries.open(&mut executor.cx, shard, epoch);
+                    executor.deliveries.open(&mut executor.cx, shard, epoch, is_empty);
                     executor.backlog.add_stored(shard, inbox);
                     users.broadcasts.open(&mut executor.cx, shard);
                     users.admission.readmit(executor, shard);

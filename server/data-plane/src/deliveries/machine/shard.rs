@@ -93,6 +93,11 @@ impl Shard {
         }
     }
 
+    /// Creates a shard whose outbox is known to be empty.
+    pub(super) fn empty(epoch: Epoch, system: Arc<str>, actor_type: Arc<str>) -> Self {
+        Self { is_counted: true, ..Self::new(epoch, system, actor_type) }
+    }
+
     /// Starts a scan, and returns the position after which it reads. The page of a read in progress will be ignored.
     pub(super) fn begin_scan(&mut self, number: u64, scope: Scope, until: Millis) -> (Millis, u64) {
         let buffered = VecDeque::new();

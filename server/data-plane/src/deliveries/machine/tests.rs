@@ -327,6 +327,15 @@ fn delayed_outputs_wait_in_the_store_or_in_memory_without_blocking_others() {
 }
 
 #[test]
+fn an_empty_shard_delivers_its_first_row_without_a_scan() {
+    let mut stage = Fixture::new();
+    stage.machine.open_empty(SHARD, Epoch(2), ("default".into(), "Counter".into()));
+    stage.fresh("a", Some(1), vec![call("x", "first")]);
+    assert_eq!(stage.ids(), ["first"]);
+    assert!(stage.reads().is_empty());
+}
+
+#[test]
 fn a_row_that_a_scan_reads_before_its_commit_is_reported_is_sent_once() {
     let mut stage = Fixture::new();
     stage.machine.reload(SHARD, stage.now, &mut stage.fx);
