@@ -10,6 +10,7 @@ import (
 	"os"
 	"sort"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"callboard.invalid/callboard"
@@ -35,6 +36,7 @@ func (systemClock) Now() time.Time { return time.Now() }
 var (
 	wallClock   interface{ Now() time.Time } = systemClock{}
 	lastInvoice int
+	lastOrder   atomic.Int64
 	errNoUser   = errors.New("not found")
 	errNoOrder  = errors.New("not found")
 )
@@ -94,6 +96,31 @@ var hiddenChanges = map[string]sourceCase{
 		jobs := &queue{}
 		_ = inStep(wf, "load", func() { heap.Push(jobs, 42) })
 		return send(wf, "run", jobs.Len())
+	}},
+	"a reader": {`assigns the variable "rows"`, func(wf *workflow, _ basket) error {
+		rows := strings.NewReader("ab")
+		_ = inStep(wf, "first", func() { _, _ = rows.ReadByte() })
+		return inStep(wf, "second", func() { _, _ = rows.ReadByte() })
+	}},
+	"a reader of one step": {"", func(wf *workflow, _ basket) error {
+		return inStep(wf, "read", func() {
+			rows := strings.NewReader("ab")
+			_, _ = rows.ReadByte()
+		})
+	}},
+	"a list of interfaces": {`assigns the variable "it"`, func(wf *workflow, _ basket) error {
+		jobs := &queue{}
+		for _, it := range []interface{ Push(any) }{jobs} {
+			_ = inStep(wf, "load", func() { it.Push(42) })
+		}
+		return send(wf, "run", jobs.Len())
+	}},
+	"a deferred removal": {"FOREIGN_WAIT os.Remove at", func(wf *workflow, _ basket) error {
+		defer func() { _ = os.Remove("") }()
+		return send(wf, "upload", nil)
+	}},
+	"an atomic counter": {"the counter lastOrder", func(wf *workflow, _ basket) error {
+		return send(wf, "order", lastOrder.Add(1))
 	}},
 	"a budget that a map's order divides": {"ORDER_CHANGED", func(wf *workflow, in basket) error {
 		budget := 5

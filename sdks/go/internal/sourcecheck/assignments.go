@@ -115,6 +115,9 @@ func changedHolders(f *function, node ast.Node) []ast.Expr {
 	if send, ok := node.(*ast.SendStmt); ok && hasData(f.info.TypeOf(send.Value)) {
 		return []ast.Expr{&ast.StarExpr{Star: send.Pos(), X: send.Chan}}
 	}
+	if name, ok := node.(*ast.Ident); ok && f.streams[f.variable(name)] {
+		return []ast.Expr{name}
+	}
 	if call, ok := node.(*ast.CallExpr); ok && len(call.Args) > 0 {
 		importPath, name := f.callee(call)
 		if writesToFirst.MatchString(name) && (f.holders[f.owner(call.Args[0])] || importPath == "container/heap") {
@@ -127,6 +130,10 @@ func changedHolders(f *function, node ast.Node) []ast.Expr {
 	}
 	variable := f.variable(method.X)
 	if f.holders[variable] && changesHolder.MatchString(method.Sel.Name) {
+		return []ast.Expr{method}
+	}
+	changesReceiver := func(callee *types.Func) bool { return changes(f.program, callee, receiverIndex, 0) }
+	if f.literals[f.owner(method.X)] && slices.ContainsFunc(f.implementations(f.declared(method.Sel)), changesReceiver) {
 		return []ast.Expr{method}
 	}
 	// The function has put one of its own objects into an interface.
@@ -237,6 +244,15 @@ func changes(p *program, callee *types.Func, index int, depth int) bool {
 	return false
 }
 
+func isInterfaceMethod(f *function, e ast.Expr) bool {
+	method, ok := e.(*ast.SelectorExpr)
+	if !ok {
+		return false
+	}
+	_, isInterface := underlying(f.info.TypeOf(method.X)).(*types.Interface)
+	return isInterface
+}
+
 func isReference(t types.Type) bool {
 	switch underlying(t).(type) {
 	case *types.Pointer, *types.Map, *types.Slice, *types.Chan:
@@ -256,6 +272,9 @@ func isLost(f *function, variable *types.Var, target ast.Expr, code []*ast.FuncL
 	// A step often uses the function's err as a temporary variable.
 	if !f.owns(variable) || isInside(variable.Pos()) || isError(variable) {
 		return false
+	}
+	if f.literals[variable] && f.variable(target) == nil && isInterfaceMethod(f, target) {
+		return true
 	}
 	if f.isParameter(variable) && (f.variable(target) == nil || variable.Kind() == types.ResultVar) {
 		return true

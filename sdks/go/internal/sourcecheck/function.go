@@ -13,6 +13,9 @@ import (
 var holderType = regexp.MustCompile(`^(&|new\(|make\()?(atomic\.[A-Z]\w+|sync\.Map|strings\.Builder|bytes\.(New)?Buffer\w*|` +
 	`url\.Values|http\.Header|big\.(New)?(Int|Float|Rat)|list\.(List|New))([{\[(),]|$)`)
 
+// streamType matches the creation of a value that each use advances.
+var streamType = regexp.MustCompile(`^(\w+\.New(Reader|Scanner|Decoder)|rand\.New|(md5|sha\d+|crc32|fnv)\.New\w*)\(`)
+
 // function is an outermost function that receives a workflow's handle. A replay creates its variables again.
 type function struct {
 	*program
@@ -24,6 +27,8 @@ type function struct {
 	aliases  map[*types.Var]bool     // the variables that refer to an object of the host, such as a service
 	sources  map[*types.Var]ast.Expr // for a pointer, a slice or a map, the expression from which it was taken
 	holders  map[*types.Var]bool     // the variables of the library types that only hold data
+	streams  map[*types.Var]bool     // the variables of readers, generators and hashes
+	literals map[*types.Var]bool     // the variables that hold the function's own new objects, or one of them
 	methods  []*ast.SelectorExpr     // the method values in tables that are probably the bodies of steps
 	inMaps   []*ast.FuncLit          // stored in a map, like the branches of a race
 }
@@ -56,6 +61,8 @@ func (f *function) findClosures() {
 	f.steps = map[*ast.FuncLit]bool{}
 	f.sources = map[*types.Var]ast.Expr{}
 	f.holders = map[*types.Var]bool{}
+	f.streams = map[*types.Var]bool{}
+	f.literals = map[*types.Var]bool{}
 	for node := range ast.Preorder(f.node) {
 		for _, it := range assignmentsOf(node) {
 			f.addOrigin(it.target, it.value)
@@ -109,6 +116,8 @@ func (f *function) addOrigin(target, origin ast.Expr) {
 		return
 	}
 	f.holders[variable] = f.holders[variable] || holderType.MatchString(types.ExprString(origin))
+	f.streams[variable] = f.streams[variable] || streamType.MatchString(types.ExprString(origin))
+	f.literals[variable] = f.literals[variable] || f.literals[f.owner(origin)] || f.listsOwnObjects(origin)
 	isLocalObject := types.IsInterface(variable.Type()) && isReference(f.info.TypeOf(origin))
 	if source := f.owner(origin); source != nil && (isReference(variable.Type()) || isLocalObject) {
 		f.aliases[variable] = !f.owns(source) || f.aliases[source]
@@ -116,6 +125,15 @@ func (f *function) addOrigin(target, origin ast.Expr) {
 			f.sources[variable] = origin
 		}
 	}
+}
+
+// listsOwnObjects reports whether an expression is a collection with an object that the function has created.
+func (f *function) listsOwnObjects(e ast.Expr) bool {
+	list, ok := e.(*ast.CompositeLit)
+	return ok && slices.ContainsFunc(list.Elts, func(element ast.Expr) bool {
+		owner := f.owner(element)
+		return owner != nil && f.owns(owner) && !f.aliases[owner] && isReference(f.info.TypeOf(element))
+	})
 }
 
 // isParameter reports whether the function's caller can see a variable.
@@ -148,7 +166,7 @@ func (f *function) check(findings Findings, helpers helperResults) {
 		}
 	})
 	// These belong to no single operation, so each operation reports them.
-	shared := slices.Concat(findIndirectLosses(f, operations), unstable.checkDecisions(), checkOutcomes(f))
+	shared := slices.Concat(findIndirectLosses(f, operations), unstable.checkDecisions(), checkOutcomes(f), findEffects(f))
 	for _, call := range operations {
 		if f.isIgnored(call.Lparen) {
 			continue

@@ -114,6 +114,6 @@ func newProgram() *program {
 	}
 	return &program{
 		positions: token.NewFileSet(), info: info, usedInSteps: map[*types.Var]bool{}, declarations: map[types.Object]*ast.FuncDecl{},
-		ignored: map[place]bool{}, generators: map[*types.Var]string{},
+		ignored: map[place]bool{}, generators: map[*types.Var]string{}, counters: map[*types.Var]bool{},
 	}
 }

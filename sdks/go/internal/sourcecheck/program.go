@@ -21,6 +21,7 @@ type program struct {
 	usedInSteps   map[*types.Var]bool   // the variables that the body of any step mentions
 	calledInSteps []types.Type          // the types of the function values that the body of any step calls
 	generators    map[*types.Var]string // the variables that hold a function such as time.Now, with its name
+	counters      map[*types.Var]bool   // the variables with a type of sync/atomic
 	declarations  map[types.Object]*ast.FuncDecl
 	ignored       map[place]bool // the lines that have the ignoreComment
 }
@@ -39,6 +40,11 @@ func (p *program) add(files []*ast.File) {
 			for _, it := range assignmentsOf(node) {
 				if name := p.qualifiedName(it.value); generates.MatchString(name) && p.variable(it.target) != nil {
 					p.generators[p.variable(it.target)] = name
+				}
+			}
+			if spec, ok := node.(*ast.ValueSpec); ok && spec.Type != nil && strings.HasPrefix(types.ExprString(spec.Type), "atomic.") {
+				for _, name := range spec.Names {
+					p.counters[p.variable(name)] = true
 				}
 			}
 			if declaration, ok := node.(*ast.FuncDecl); ok && declaration.Body != nil {

@@ -156,6 +156,11 @@ func (u *unstable) sourceOf(call *ast.CallExpr) *origin {
 	case iteratesMap.MatchString(function):
 		return &origin{position: call.Pos()}
 	}
+	if method, ok := call.Fun.(*ast.SelectorExpr); ok && method.Sel.Name == "Add" && len(call.Args) == 1 {
+		if counter := u.f.variable(method.X); isGlobal(counter) && u.f.counters[counter] {
+			return &origin{call.Pos(), "the counter " + counter.Name()}
+		}
+	}
 	// A clock behind an interface has this method. That of a workflow takes a name.
 	if method, ok := call.Fun.(*ast.SelectorExpr); ok && method.Sel.Name == "Now" && len(call.Args) == 0 {
 		if target := u.f.target(call); u.f.declarations[target] == nil {
