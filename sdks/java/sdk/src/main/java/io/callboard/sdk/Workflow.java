@@ -9,6 +9,7 @@ import io.callboard.host.v1.WorkflowRequest;
 import io.callboard.host.v1.WorkflowResponse;
 import io.callboard.sdk.internal.CapturedValues;
 import io.callboard.sdk.internal.StepArgument;
+import io.callboard.sdk.internal.StaleObjects;
 import io.callboard.sdk.internal.StepValues;
 import io.callboard.sdk.internal.Wire;
 import io.callboard.sdk.internal.WorkflowExecution;
@@ -187,7 +188,7 @@ public final class Workflow<I> {
    */
   public <T> CompletableFuture<T> async(Callable<T> branch) {
     execution.checkOutsideStep("async");
-    return execution.branches().start(branch);
+    return execution.branches().start(StaleObjects.watch(branch));
   }
 
   /** Returns the results of all branches. It throws the first exception at once, and the other branches keep running. */

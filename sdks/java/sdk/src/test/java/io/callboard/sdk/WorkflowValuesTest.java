@@ -207,6 +207,42 @@ class WorkflowValuesTest {
   }
 
   @Test
+  void aStepThatChangesANestedObjectWarnsUnlessAllRunsShareIt() {
+    Map<String, List<String>> shared = Map.of("failed", new ArrayList<>());
+    start((wf, input) -> {
+      Map<String, List<String>> rows = input.equals("own") ? Map.of("failed", new ArrayList<>()) : shared;
+      wf.step("deliver", step -> rows.get("failed").add("r1"));
+      return "";
+    });
+    for (String kind : List.of("own", "shared")) {
+      var run = node.client().workflow(ORDER, kind);
+      run.run(kind);
+      assertEquals(kind.equals("own"), run.status().warnings().toString().contains("ARGUMENTS_CHANGED"), kind);
+    }
+  }
+
+  @Test
+  void aBufferThatTheFunctionReusesBeforeItsStepRunsWarns() {
+    start((wf, input) -> {
+      List<String> buffer = new ArrayList<>(List.of("r1"));
+      List<String> batch = input.equals("copied") ? List.copyOf(buffer) : buffer;
+      List<String> results = new ArrayList<>();
+      var flush = wf.async(() -> {
+        results.add("flush");
+        return wf.step("flush", String.class, step -> batch.toString());
+      });
+      results.add("function");
+      buffer.clear();
+      return flush.join();
+    });
+    for (String kind : List.of("reused", "copied")) {
+      var run = node.client().workflow(ORDER, kind);
+      run.run(kind);
+      assertEquals(kind.equals("reused"), run.status().warnings().toString().contains("give the step a copy"), kind);
+    }
+  }
+
+  @Test
   void aStepThatChangesABeanWarnsEvenIfItFails() {
     Cursor service = new Cursor();
     var run = start((wf, input) -> {

@@ -4,16 +4,17 @@ import java.lang.reflect.Array;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.Collection;
-import java.util.Collections;
 import java.util.ConcurrentModificationException;
 import java.util.IdentityHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
 import java.util.Set;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.concurrent.atomic.AtomicReference;
+import java.util.function.Consumer;
 import java.util.function.Predicate;
 import java.util.stream.IntStream;
 import java.util.stream.Stream;
@@ -24,24 +25,27 @@ final class CapturedObjects {
   private static final int OBJECTS_MAX = 256;
   private static final int ITEMS_MAX = 32;
 
-  /** The function may change a bean's other fields while the step runs, so a change inside one needs further evidence. */
-  private record Watched(Object object, Object state, boolean isInBean) {}
+  /** The function may change other parts of a bean or a collection while the step runs, so a nested change needs further evidence. */
+  private record Watched(Object object, Object state, boolean isNested) {}
 
   /** The class of the application's lambda, which the SDK may have wrapped. Null if the body is another object. */
   private final Class<?> lambda;
+  private final Set<Object> direct;
+  /** Each object that was found, with the one that refers to it. */
+  private final Map<Object, Object> holders;
   private final List<Watched> watched = new ArrayList<>();
 
   /** Records the objects that the lambda and the lambdas inside it capture. */
   CapturedObjects(Object body) {
-    List<Object> captured = reachable(body, Class::isSynthetic);
-    Set<Object> direct = identitySet(captured);
+    List<Object> captured = new ArrayList<>();
+    direct = reachable(body, Class::isSynthetic, captured::add).keySet();
     lambda = captured.stream().map(Object::getClass).filter(type -> type.isSynthetic() && !isWrapper(type)).findFirst().orElse(null);
-    for (Object object : reachable(body, type -> type.isSynthetic() || isBean(type))) {
+    holders = reachable(body, type -> type.isSynthetic() || isBean(type) || isContainer(type), object -> {
       Object state = stateOf(object);
       if (state != null) {
         watched.add(new Watched(object, state, !direct.contains(object) || isBean(object.getClass())));
       }
-    }
+    });
   }
 
   /**
@@ -50,26 +54,59 @@ final class CapturedObjects {
    * @param wasQuiet true if no branch has run since the objects were recorded
    */
   boolean hasChanged(Object function, boolean wasQuiet) {
-    List<Object> changed = watched.stream()
-        .filter(it -> (wasQuiet || !it.isInBean()) && !it.state().equals(stateOf(it.object()))).map(Watched::object).toList();
-    return !changed.isEmpty() && !identitySet(reachable(function, CapturedObjects::mayHoldServices)).containsAll(changed);
+    return hasOwn(function, changed(it -> wasQuiet || !it.isNested()));
   }
 
-  private static Set<Object> identitySet(List<Object> objects) {
-    Set<Object> set = Collections.newSetFromMap(new IdentityHashMap<>());
-    set.addAll(objects);
-    return set;
+  /** Returns the captured objects that have changed. It leaves out the lambda's {@code this}, whose other fields may have changed. */
+  List<Object> stale() {
+    return changed(it -> direct.contains(it.object()) && (lambda == null || !lambda.getName().startsWith(it.object().getClass().getName() + "$$")));
   }
 
-  private static List<Object> reachable(Object root, Predicate<Class<?>> isEntered) {
+  /** Returns true if one of the objects was captured, and belongs to this execution of the function. */
+  boolean hasOwn(Object function, List<Object> objects) {
+    if (objects.isEmpty()) {
+      return false;
+    }
+    Set<Object> shared = reachable(function, CapturedObjects::mayHoldServices, object -> {}).keySet();
+    return objects.stream().filter(holders::containsKey)
+        .anyMatch(object -> Stream.iterate(object, Objects::nonNull, holders::get).noneMatch(shared::contains));
+  }
+
+  private List<Object> changed(Predicate<Watched> counts) {
+    return watched.stream().filter(it -> counts.test(it) && !it.state().equals(stateOf(it.object()))).map(Watched::object).toList();
+  }
+
+  /** Visits the objects, the nearest first. Returns the holder of each. */
+  private static Map<Object, Object> reachable(Object root, Predicate<Class<?>> isEntered, Consumer<Object> visit) {
     List<Object> found = new ArrayList<>(List.of(root));
-    Set<Object> seen = identitySet(found);
+    Map<Object, Object> holders = new IdentityHashMap<>();
+    holders.put(root, null);
     for (int i = 0; i < found.size() && found.size() < OBJECTS_MAX; i++) {
-      if (isEntered.test(found.get(i).getClass())) {
-        CapturedValues.partsOf(found.get(i)).stream().filter(part -> part != null && seen.add(part)).forEach(found::add);
+      Object holder = found.get(i);
+      for (Object part : isEntered.test(holder.getClass()) ? partsOf(holder) : List.of()) {
+        if (part != null && !holders.containsKey(part)) {
+          holders.put(part, holder);
+          found.add(part);
+        }
       }
     }
-    return found;
+    found.forEach(visit);
+    return holders;
+  }
+
+  private static List<?> partsOf(Object holder) {
+    if (!isContainer(holder.getClass())) {
+      return CapturedValues.partsOf(holder);
+    }
+    try {
+      return (holder instanceof Map<?, ?> map ? map.values() : (Collection<?>) holder).stream().limit(ITEMS_MAX).toList();
+    } catch (ConcurrentModificationException changedByStep) {
+      return List.of();
+    }
+  }
+
+  private static boolean isContainer(Class<?> type) {
+    return type.getClassLoader() == null && (Collection.class.isAssignableFrom(type) || Map.class.isAssignableFrom(type));
   }
 
   private static boolean mayHoldServices(Class<?> type) {

@@ -53,6 +53,11 @@ final class ReplayNotices {
     send("ARGUMENTS_CHANGED", finding + "; return what the step changes, and pass what the function changes as an argument", false);
   }
 
+  void capturedStale(String step) {
+    String finding = "an object that the step \"" + step + "\" captures has changed since the function requested the step or its branch";
+    send("ARGUMENTS_CHANGED", finding + "; give the step a copy", false);
+  }
+
   void checkpointNotStored(String step) {
     String finding = "the checkpoint of the step \"" + step + "\" cannot be read back unchanged, so the next attempt would get another value";
     send("FIELD_NOT_STORED", finding + "; use a record with plain collections", false);

@@ -17,7 +17,7 @@ import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Consumer;
 
 /** Runs an attempt of a step. The body has its own thread, so that the function can continue if the body hangs. */
-record StepRunner<T>(WorkflowExecution execution, String name, Codec<T> codec, Workflow.Body<StepContext, T> body) {
+record StepRunner<T>(WorkflowExecution execution, String name, Codec<T> codec, Workflow.Body<StepContext, T> body, StaleObjects stale) {
   /** The name of the step whose body the thread runs. */
   static final ThreadLocal<String> CURRENT = new ThreadLocal<>();
 
@@ -56,6 +56,9 @@ record StepRunner<T>(WorkflowExecution execution, String name, Codec<T> codec, W
     Runnable run = () -> WorkflowExecution.complete(result, () -> {
       BranchScheduler scheduler = execution.requests.scheduler;
       long period = scheduler.compute(scheduler::quietPeriod);
+      if (stale.exist(execution.function)) {
+        scheduler.locked(() -> execution.requests.notices.capturedStale(name));
+      }
       CapturedObjects captured = new CapturedObjects(body);
       try {
         T value = body.run(context);

@@ -194,7 +194,7 @@ public final class WorkflowExecution {
   /** Runs the attempts of a step until the node sends its outcome. */
   public <T> T step(WorkflowRequest.Builder request, Codec<T> codec, Workflow.Body<StepContext, T> body) {
     request.getStepBuilder().setSendsUpdates(requests.hasUpdates());
-    StepRunner<T> runner = new StepRunner<>(this, request.getName(), codec, body);
+    StepRunner<T> runner = new StepRunner<>(this, request.getName(), codec, body, new StaleObjects(body));
     Payload result = request(request, (step, attempt) -> new RunningAttempt(this, owner.registry, step, attempt).start(runner::run)).getValue();
     return restore(request, codec, result);
   }
