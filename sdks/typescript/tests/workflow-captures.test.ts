@@ -6,6 +6,7 @@ import { after, test } from "node:test";
 import type { Workflow } from "@callboard/sdk";
 import { ActorError, Code, defineWorkflow, silentLogger } from "@callboard/sdk";
 import { TestNode } from "@callboard/sdk/testing";
+import dayjs from "dayjs";
 import { z } from "zod";
 
 const node = await TestNode.start({ logger: silentLogger, alwaysReplay: true });
@@ -24,7 +25,46 @@ function inStep<A>(wf: Workflow, name: string, code: (argument: A) => unknown, .
   return wf.step(name, () => code(...args));
 }
 
+async function countRows(wf: Workflow): Promise<number> {
+  let rows = 0;
+  const onRow = (): number => rows++;
+  await wf.step("read", () => [1, 2].forEach(onRow));
+  return rows;
+}
+
+const numbered = (wf: Workflow, code: () => unknown): Promise<unknown> => wf.step("activity-0", () => code());
+const reserve = (): string => "reserved";
+const charge = (): string => "charged";
+let executions = 0;
+
 const FUNCTIONS: Record<string, [run: (wf: Workflow) => Promise<unknown>, warning: RegExp]> = {
+  "a variable that a wrapper's function assigns": [
+    async (wf) => {
+      let total = 0;
+      await inStep(wf, "price", () => (total = 3), 0);
+      return total;
+    },
+    /^ARGUMENTS_CHANGED: The step "price" assigns the variable "total"/,
+  ],
+  "a callback in a helper of the module": [(wf) => countRows(wf), /^ARGUMENTS_CHANGED: The step "read" assigns the variable "rows"/],
+  "an iterator": [
+    (wf) => {
+      const pages = ["a", "b"].values();
+      return wf.step("page", () => pages.next().value);
+    },
+    /^ARGUMENTS_CHANGED: The step "page" assigns the variable "pages"/,
+  ],
+  "a URL that the step changes": [
+    (wf) => {
+      const url = new URL("http://localhost/rows");
+      return wf.step("page", () => url.searchParams.set("cursor", "5"));
+    },
+    /^ARGUMENTS_CHANGED: The step "page" assigns the variable "url"/,
+  ],
+  "a numbered step that gets another function": [(wf) => numbered(wf, executions++ === 0 ? reserve : charge), /^ARGUMENTS_CHANGED: .*"activity-0" has captured other values/],
+  "a numbered step that keeps its function": [(wf) => numbered(wf, reserve), /^$/],
+  "the time from Day.js": [async (wf) => wf.step("read", String.bind(null, dayjs().isBefore(0))), /^NATIVE_CLOCK: The function calls new Date\(\) at workflow-captures/],
+  "a stored time in Day.js": [async (wf) => dayjs(await wf.now("now")).add(1, "day").toDate() instanceof Date, /^$/],
   "a random value": [
     (wf) => {
       const key = randomBytes(8).toString("hex");

@@ -1,6 +1,7 @@
 /** Finds the place in the user's code from which the SDK was called. */
 
 const FRAME = /([^\s(]+):(\d+):(\d+)\)?$/;
+const PACKAGE = /.*\/node_modules\/([^/]+)\//;
 
 export interface Frame {
   readonly file: string;
@@ -8,15 +9,28 @@ export interface Frame {
   readonly column: string | undefined;
 }
 
-/** Returns the place of the call, or that of `thrown`. `place` is a text such as " at shop.js:12", or empty. `isOfLibrary` is true if a package is the direct caller. */
-export function callSite(thrown?: Error): { readonly place: string; readonly isOfLibrary: boolean; readonly frame: Frame | undefined } {
+export interface CallSite {
+  /** A text such as " at shop.js:12", or empty. */
+  readonly place: string;
+  /** True if a package is the direct caller. */
+  readonly isOfLibrary: boolean;
+  /** That package, if the user's code has called it, and no other one is involved. */
+  readonly library: string | undefined;
+  readonly frame: Frame | undefined;
+}
+
+/** Returns the place of the call, or that of `thrown`. */
+export function callSite(thrown?: Error): CallSite {
   const current = framesOf(new Error());
   const frames = thrown === undefined ? current : framesOf(thrown);
   const own = current[0]?.file.replace(/workflow\/call-site\.\w+$/, "") ?? "";
   const isUsers = ({ file }: { file: string }): boolean => !file.startsWith(own) && !file.startsWith("node:") && !file.includes("/node_modules/");
   const caller = frames.find(({ file }) => !file.startsWith(`${own}workflow/`));
   const user = frames.find(isUsers);
-  return { place: user ? ` at ${user.file.slice(user.file.lastIndexOf("/") + 1)}:${user.line}` : "", isOfLibrary: caller !== user || user === undefined, frame: user };
+  const between = caller && user ? frames.slice(frames.indexOf(caller), frames.indexOf(user)) : [];
+  const [library, other] = new Set(between.map(({ file }) => PACKAGE.exec(file)?.[1]));
+  const place = user ? ` at ${user.file.slice(user.file.lastIndexOf("/") + 1)}:${user.line}` : "";
+  return { place, isOfLibrary: caller !== user || user === undefined, library: other === undefined ? library : undefined, frame: user };
 }
 
 function framesOf({ stack }: Error): Frame[] {

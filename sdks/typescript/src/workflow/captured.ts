@@ -85,7 +85,7 @@ export function watchCaptured({ def, branches, alwaysReplays }: WorkflowExecutio
     }
     return result;
   };
-  return { ...step, settings: { ...step.settings, captured: captured.describe() }, body };
+  return { ...step, settings: { ...step.settings, captured: captured.describe(step.name) }, body };
 }
 
 /** Returns an `undo` that warns if the function has reassigned one of its variables since it requested the operation. */
@@ -109,24 +109,28 @@ export function watchUndo<Undo extends Code>({ def, branches, alwaysReplays }: W
 
 /** The variables that one step has captured when the function requested it. */
 class Captured {
-  readonly #body: Code;
+  /** The body, and the local functions that it calls. */
+  readonly #code: Code[];
   readonly #source: string;
   readonly #requested: Variables;
   readonly #contents: Map<string, string>;
 
   constructor(body: Code, source: string, workflow: Code) {
-    this.#body = body;
     const own = ownVariables(body, source, workflow);
-    // A function that is declared inside the workflow shares its variables.
-    const helpers = [...own.values()].filter((it): it is Code => typeof it === "function" && String(workflow).includes(String(it)));
+    // A function that is declared inside the workflow, or beside the body, shares its variables.
+    const isLocal = (name: string, code: Code): boolean => String(workflow).includes(String(code)) || readClosure(code, (it) => it === name).get(name) === code;
+    const helpers = [...own].flatMap(([name, value]) => (typeof value === "function" && isLocal(name, value as Code) ? [value as Code] : []));
+    this.#code = [body, ...helpers];
     this.#source = [source, ...helpers.map(String)].join("\n");
     this.#requested = new Map([...helpers.flatMap((it) => [...ownVariables(it, String(it), workflow)]), ...own]);
     this.#contents = new Map([...this.#requested.keys()].map((name) => [name, this.#contentOf(name)]));
   }
 
   /** Returns the value for `StepOperation.captured`. A deploy that adds a variable or a field changes only its shape. */
-  describe(): string {
-    const contents = [...this.#contents.values()];
+  describe(step: string): string {
+    // A deploy can shift numbered steps, so that a name gets another function.
+    const functions = /\d/.test(step) ? [this.#code[0], ...this.#requested.values()].filter((it) => typeof it === "function") : [];
+    const contents = [...this.#contents.values(), ...functions.map(({ name }) => name)];
     const shape = [...this.#requested].map(([name, value]) => [name, isPlainObject(value) || isRecord(value) ? Object.keys(value) : []]);
     return contents.some((it) => it !== "") ? `${digest(shape)}:${digest(contents)}` : "";
   }
@@ -144,7 +148,7 @@ class Captured {
     }
     const isCandidate = [...this.#requested.keys()].some((name) => this.#assigns(name));
     const replaced = isCandidate ? this.#findReplaced().find((name) => this.#assigns(name)) : undefined;
-    return replaced ?? this.findModified().find((name) => this.#modifies(name));
+    return replaced ?? this.findModified().find((name) => this.#modifies(name)) ?? [...this.#requested.keys()].find((name) => this.#advances(name));
   }
 
   /** Returns the variables whose objects have other contents than at the request. */
@@ -153,8 +157,8 @@ class Captured {
   }
 
   #findReplaced(): string[] {
-    const current = this.#requested.size === 0 ? [] : [...readClosure(this.#body, (name) => this.#requested.has(name))];
-    return current.filter(([name, value]) => !Object.is(value, this.#requested.get(name))).map(([name]) => name);
+    const current = this.#requested.size === 0 ? [] : this.#code.toReversed().flatMap((code) => [...readClosure(code, (name) => this.#requested.has(name))]);
+    return [...new Map(current)].filter(([name, value]) => !Object.is(value, this.#requested.get(name))).map(([name]) => name);
   }
 
   /** Describes only the fields that the body names, unless it uses the whole object. */
@@ -169,6 +173,12 @@ class Captured {
 
   #assigns(name: string): boolean {
     return new RegExp(String.raw`${patternOf(name)}${ASSIGNMENT}|(\+\+|--)${patternOf(name)}`).test(this.#source);
+  }
+
+  /** The position of an iterator is invisible. */
+  #advances(name: string): boolean {
+    const value = Object(this.#requested.get(name));
+    return (Symbol.iterator in value || Symbol.asyncIterator in value) && new RegExp(String.raw`${patternOf(name)}\.next\(`).test(this.#source);
   }
 
   #modifies(name: string): boolean {
@@ -226,6 +236,10 @@ function contentOf(root: unknown): string {
 function* partsOf(value: unknown): Iterable<unknown> {
   if (Array.isArray(value) || value instanceof Set || value instanceof Map) {
     yield Array.isArray(value) ? value.length : value.size;
+    yield* value;
+  } else if (value instanceof URL || value instanceof URLSearchParams) {
+    yield String(value);
+  } else if (value instanceof Headers) {
     yield* value;
   } else if (isPlainObject(value) || isRecord(value)) {
     for (const key of Object.keys(value)) {

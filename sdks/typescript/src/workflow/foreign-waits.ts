@@ -15,7 +15,7 @@ import type { UnstableCall } from "./unstable-values.js";
 /** Runs instead of a native function that a workflow function calls. */
 type Hook = (branches: Branches, native: (...args: any[]) => any, args: any[]) => unknown;
 
-const READS_CLOCK = /\bnew Date\b(?!\s*\(\s*[^\s)])/;
+const READS_CLOCK = /\bnew Date\b(?!\s*\(\s*[^\s)])|dayjs/;
 
 let isInstalled = false;
 let isDateWatched = false;
@@ -105,10 +105,7 @@ function watchDate(): void {
   let current = Date;
   const get = (): DateConstructor => {
     const branches = currentOrigin()?.branches;
-    if (branches?.isOpen) {
-      branches.unstableValues.checkDateUse();
-    }
-    return current;
+    return branches?.isOpen ? branches.unstableValues.checkDateUse(current) : current;
   };
   Reflect.defineProperty(globalThis, "Date", { configurable: true, get, set: (replacement) => (current = replacement) });
 }

@@ -12,6 +12,8 @@ const WARNINGS = { "Date.now": CLOCK, "new Date()": CLOCK, "Math.random": RANDOM
 const CHECKS_MAX = 100;
 const SITES_MAX = 1_000;
 const STATEMENT_LINES_MAX = 10;
+/** The packages that make these calls only for their result. Luxon and Moment also read the clock to parse a fixed time. */
+const VALUE_LIBRARIES = new Set<string | undefined>(["dayjs", "date-fns", "uuid", "ulid"]);
 const DATE = /\bDate\b(\(\))?/g;
 
 /** Whether the code at each place that has used `Date` reads the clock. */
@@ -28,20 +30,32 @@ export class UnstableValues {
     this.#branches = branches;
   }
 
-  /** Warns only of the application's own code, because loggers and tracers make these calls too. */
+  /** Ignores most libraries, because loggers and tracers make these calls too. */
   check(call: UnstableCall): void {
     const site = ++this.#calls > CHECKS_MAX ? undefined : callSite();
-    if (site?.isOfLibrary === false) {
+    if (site !== undefined && (!site.isOfLibrary || VALUE_LIBRARIES.has(site.library))) {
       this.#warn(call, site.place);
     }
   }
 
-  /** Warns if the code that is reading the global variable `Date` is `new Date()`. */
-  checkDateUse(): void {
+  /** Warns if the code that is reading the global variable `Date` is `new Date()`. Returns the value for that code. */
+  checkDateUse(date: DateConstructor): DateConstructor {
     const site = ++this.#dateUses > CHECKS_MAX ? undefined : callSite();
     if (site?.isOfLibrary === false && site.frame !== undefined && readsClock(site.frame)) {
       this.#warn("new Date()", site.place);
     }
+    // The source of Day.js is minified, but it never compares a type with `Date`.
+    if (site?.library !== "dayjs") {
+      return date;
+    }
+    return new Proxy(date, {
+      construct: (target, args) => {
+        if (args.length === 0) {
+          this.#warn("new Date()", site.place);
+        }
+        return Reflect.construct(target, args);
+      },
+    });
   }
 
   #warn(call: UnstableCall, place: string): void {
