@@ -19,13 +19,16 @@ from writer import tokens, write_values
 
 Fields = dict[str, Any]
 DIRECTORY = Path(os.getenv("SCRIPT_DIRECTORY", ""))
+#: Each execution needs another id, and a random one would give its run a warning.
+PROCESS = uuid.uuid4().hex
+EXECUTION_NUMBERS = itertools.count()
 
 
 @dataclass
 class Execution:
     """The state that all branches of one call of the function share."""
 
-    id: str = field(default_factory=lambda: uuid.uuid4().hex)
+    id: str = field(default_factory=lambda: f"{PROCESS}-{next(EXECUTION_NUMBERS)}")
     notes: list[Any] = field(default_factory=list)
 
 

@@ -11,8 +11,8 @@ use crate::{
 /// Limits the work for one stop.
 const CHECKED_MAX: usize = 16;
 
-/// Checks the operations that the function is about to stop. A signal that their branch has received is not unread, so nothing
-/// else shows that its work is incomplete.
+/// Checks the operations that the function is about to stop. A signal that their branch has received is not unread, so
+/// nothing else shows that its work is incomplete.
 pub(super) fn check_stopped(
     cx: &mut Context<'_>,
     state: &mut RunState,
@@ -39,7 +39,7 @@ pub(super) fn check_stopped(
     warn(cx, state, "STEP_NOT_AWAITED", text);
 }
 
-/// Returns the warning for the operations that a race stops or refuses. Its branches have scopes, so any signal in them counts.
+/// Returns the warning for the operations that a race stops or refuses. Any signal in the scope of their branch counts.
 pub(super) fn of_losers<'a>(
     history: &History,
     operations: impl Iterator<Item = (Kind, &'a str)>,
@@ -79,8 +79,8 @@ fn is_work(kind: Kind) -> bool {
     kind.has_effect() || kind == Kind::Limit
 }
 
-/// The node does not know the branches of the language, so it takes the latest outcome in the operation's own scope. An outer
-/// scope would also have the signal that precedes a race between the operation and its timeout.
+/// The node does not know the branches of the language, so it takes the latest outcome in the operation's own scope. An
+/// outer scope would also have the signal that precedes a race between the operation and its timeout.
 fn preceding_signal<'a>(history: &'a History, pending: &Pending) -> Option<&'a str> {
     let scope = pending.name.rfind('/').map_or("", |at| &pending.name[..=at]);
     let ended = history.in_scope(scope).filter(|(_, it)| it.ended.is_some());
