@@ -58,6 +58,7 @@ func startPayment(t *testing.T, node *callboardtest.Node, id string) {
 func TestARenamedOrMovedErrorTypeWarns(t *testing.T) {
 	type declined struct{ refusal }
 	type check = func(error) any
+	errDeclined := errors.New("declined")
 	is := func(target error) check { return func(err error) any { return errors.Is(err, target) } }
 	for name, deploy := range map[string]struct {
 		failure       error
@@ -67,7 +68,7 @@ func TestARenamedOrMovedErrorTypeWarns(t *testing.T) {
 		"renamed":   {declined{}, finds[declined], finds[renamedError], "a stored error has the type callboard.invalid/callboard_test.declined"},
 		"sentinel":  {declined{}, is(declined{}), is(renamedError{}), "a stored error has the type callboard.invalid/callboard_test.declined"},
 		"reworded":  {errGone, is(errGone), is(errors.New("deleted")), `a stored error does not match *errors.errorString("deleted")`},
-		"retyped":   {errors.New("declined"), is(errors.New("declined")), is(refusal{}), "a stored error does not match callboard_test.refusal"},
+		"retyped":   {errDeclined, is(errDeclined), is(refusal{}), "a stored error does not match callboard_test.refusal"},
 		"other":     {errGone, is(errors.New("deleted")), is(errors.New("deleted")), ""},
 		"moved":     {&exec.Error{Name: "pay", Err: io.EOF}, finds[*exec.Error], finds[*url.Error], "a stored error has the type *os/exec.Error"},
 		"unrelated": {declined{}, finds[declined], finds[*url.Error], ""},
