@@ -6,9 +6,9 @@ import sys
 from pathlib import Path
 
 if __name__ == "__main__":
-    if sys.version_info < (3, 11):  # noqa: UP036 (the message is for older interpreters)
+    if sys.version_info < (3, 15):  # noqa: UP036 (the message is for older interpreters)
         sys.exit(
-            f"The test runner needs Python 3.11 or newer, but this is {sys.version.split()[0]}."
+            f"The test runner needs Python 3.15 or newer, but this is {sys.version.split()[0]}."
         )
     sys.dont_write_bytecode = True
     # Progress must appear at once in CI's log, which is not a terminal.

@@ -14,8 +14,8 @@ from datetime import UTC, datetime, timedelta
 from http.client import HTTPSConnection
 
 import pytest
-from cloudevents.conversion import to_binary, to_structured
-from cloudevents.http import CloudEvent, from_http
+from cloudevents.v1.conversion import to_binary, to_structured
+from cloudevents.v1.http import CloudEvent, from_http
 from standardwebhooks import Webhook
 
 import contract

@@ -143,7 +143,7 @@ def generated(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return folder
 
 
-@pytest.mark.parametrize("version", ["==4.25.0", "<5", "<6", "<7", "<8"])
+@pytest.mark.parametrize("version", ["==5.27.0", "<6", "<7", "<8"])
 def all_generated_code_runs_on_protobuf(version: str, generated: Path, tmp_path: Path) -> None:
     environment = tmp_path / "venv"
     subprocess.run([sys.executable, "-m", "venv", "--without-pip", environment], check=True)

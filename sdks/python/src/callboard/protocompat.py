@@ -114,7 +114,7 @@ def _reserved_ranges(descriptor: Any) -> list[range]:
 
 
 def _is_repeated(field: Any) -> bool:
-    # protobuf 7 has only is_repeated, and protobuf 4 only label.
+    # protobuf 7 has only is_repeated, and protobuf 5 only label.
     repeated = getattr(field, "is_repeated", None)
     return bool(field.label == Field.LABEL_REPEATED if repeated is None else repeated)
 
