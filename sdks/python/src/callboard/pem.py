@@ -2,17 +2,17 @@
 and UTF-16.
 """
 
-from __future__ import annotations
-
 import codecs
 import os
 import re
 import ssl
+import sys
 from pathlib import Path
 
 FilePath = str | os.PathLike[str]
 
 _BLOCK = re.compile(r"-----BEGIN ([A-Z0-9 ]+)-----.*?-----END \1-----", re.DOTALL)
+_MFD_CLOEXEC = 1
 
 #: The usual locations of the system's CA bundle.
 _SYSTEM = (
@@ -57,9 +57,8 @@ def check_pair(cert: bytes, key: bytes) -> None:
     """Raises ValueError if the key does not match the certificate. gRPC would only report a failed
     connection.
     """
-    if not hasattr(os, "memfd_create"):
+    if (number := _open_memory_file()) is None:
         return  # ssl loads keys only from files, and a key must not be written to disk
-    number = os.memfd_create("pair")
     try:
         os.write(number, cert + key)
         ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_cert_chain(f"/proc/self/fd/{number}")
@@ -83,6 +82,20 @@ def system_certificates() -> bytes | None:
         if path and os.path.isfile(path):
             return Path(path).read_bytes()
     return None
+
+
+def _open_memory_file() -> int | None:
+    """Returns the descriptor of a new file in memory, or None if the system has no such files."""
+    if hasattr(os, "memfd_create"):
+        return os.memfd_create("pair")
+    if sys.platform != "linux":
+        return None
+    # Portable builds of Python, such as conda's, lack the function although the C library has it.
+    import ctypes
+
+    create = getattr(ctypes.CDLL(None), "memfd_create", None)
+    number: int = -1 if create is None else create(b"pair", _MFD_CLOEXEC)
+    return number if number >= 0 else None
 
 
 def _blocks(path: FilePath, name: str, kind: str) -> list[str]:
