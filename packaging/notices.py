@@ -7,10 +7,9 @@ import os
 import re
 import subprocess
 import sys
+import tomllib
 from collections import defaultdict
 from pathlib import Path
-
-import tomllib
 
 ROOT = Path(__file__).resolve().parents[1]
 PROGRAMS = {"callboard-cli", "callboard-connect", "callboard-operator"}

@@ -1,7 +1,5 @@
 """Sends many requests for one id at once and shows how often the value was computed."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import time

@@ -4,8 +4,6 @@ An actor runs one call at a time, so the value is computed only once however man
 together. The other requests wait in the actor's mailbox and then get the cached value.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from datetime import datetime, timedelta

@@ -3,8 +3,6 @@
 Connects to CALLBOARD_SERVER (default: 127.0.0.1:7070).
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 

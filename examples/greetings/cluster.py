@@ -3,8 +3,6 @@
 Usage: cluster.py DATABASE_URL
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

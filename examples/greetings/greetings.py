@@ -1,7 +1,5 @@
 """Each host publishes a greeting for every node, and one actor records the greetings."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Discovers the cluster's nodes by watching the cluster status, which any node can stream."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import logging

@@ -6,8 +6,6 @@
     remind.py listen ada
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Awaitable, Callable
 

@@ -4,8 +4,6 @@ Callboard manages the schedules. They survive restarts, fire once per occurrence
 waiting process.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from datetime import datetime
 

@@ -1,7 +1,5 @@
 """Gives each test a private network and a database server. The tests need root."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterator
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """Tests that nodes find each other on a LAN."""
 
-from __future__ import annotations
-
 import select
 import socket
 import subprocess

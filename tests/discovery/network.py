@@ -4,8 +4,6 @@ Each machine is a network namespace, with a veth pair to a bridge in the test's 
 No namespace has a link to the real network. Nodes reach the database through its Unix socket.
 """
 
-from __future__ import annotations
-
 import ctypes
 import json
 import os

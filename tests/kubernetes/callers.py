@@ -86,7 +86,9 @@ class Load:
     def check(self, expected_error=None):
         """Waits for a new answer to every caller, and returns the number of expected errors."""
         before = list(self.counts)
-        eventually(lambda: all(map(int.__gt__, self.counts, before)), lambda: self.errors[-3:])
+        eventually(
+            lambda: all(map(int.__gt__, self.counts, before, strict=True)), lambda: self.errors[-3:]
+        )
         (errors, self.errors), (wrong, self.wrong) = (self.errors, []), (self.wrong, [])
         unexpected = [it for it in errors if not expected_error or expected_error not in it]
         assert not unexpected, "\n".join(unexpected[:8])

@@ -16,7 +16,7 @@ def total(ns, key):
     """Reads a counter from the store, which starts no host."""
     try:
         return json.loads(ns.cli("state", "get", f"Counter/{key}", "-q"))["total"]
-    except (CommandError, ValueError, TypeError):
+    except CommandError, ValueError, TypeError:
         return 0
 
 

@@ -49,7 +49,7 @@ class Caller:
         def attempt():
             try:
                 status, reply = self.node.post(f"{route[0]}/{self.key}/pass", argument, headers)
-            except (OSError, http.client.HTTPException):
+            except OSError, http.client.HTTPException:
                 self.interruptions += 1
                 return None
             assert status in (200, 503, 504), reply

@@ -61,7 +61,7 @@ class Client:
         self.token = token
         self.headers = {"Authorization": f"Bearer {token}"} if token else {}
 
-    def with_headers(self, headers: dict[str, str]) -> "Client":
+    def with_headers(self, headers: dict[str, str]) -> Client:
         client = Client(self.addresses, self.token)
         client.headers = self.headers | headers
         return client
@@ -154,7 +154,7 @@ class Client:
         assert result.returncode == 0, result.stdout + result.stderr
         return json.loads(result.stdout or "null")
 
-    def create_user(self, name: str, role: str, *limits: str) -> "Client":
+    def create_user(self, name: str, role: str, *limits: str) -> Client:
         key = self.run("keys", "create", name, "--role", role, *limits)
         return Client(self.addresses, key["secret"])
 

@@ -36,7 +36,7 @@ class Subscription:
         threading.Thread(target=self.run, daemon=True).start()
         self.wait(lambda _: True)
 
-    def __enter__(self) -> "Subscription":
+    def __enter__(self) -> Subscription:
         return self
 
     def __exit__(self, *_: object) -> None:

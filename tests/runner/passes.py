@@ -32,7 +32,7 @@ class PassCache:
                 Pass(str(entry["input_hash"]), float(entry["finished_at"]), float(entry["seconds"]))
                 for entry in json.loads((self._folder / f"{suite}.json").read_bytes())
             ]
-        except (OSError, ValueError, KeyError, TypeError):
+        except OSError, ValueError, KeyError, TypeError:
             return []
 
     def record(self, suite: str, new: Pass) -> None:

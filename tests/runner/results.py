@@ -34,7 +34,7 @@ class Result:
     cpu_seconds: float = 0.0
 
     @classmethod
-    def not_run(cls, name: str, status: Status, reason: str) -> "Result":
+    def not_run(cls, name: str, status: Status, reason: str) -> Result:
         return cls(name, [Case(name, status, reason)])
 
     def count(self, status: Status) -> int:

@@ -44,7 +44,7 @@ class StreamReader:
             try:
                 if fields := self._read_event():
                     return fields
-            except (OSError, http.client.HTTPException):
+            except OSError, http.client.HTTPException:
                 self.disconnect()
                 time.sleep(0.05)
 

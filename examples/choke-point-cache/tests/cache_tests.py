@@ -1,7 +1,5 @@
 """The cache, tested without a node."""
 
-from __future__ import annotations
-
 import asyncio
 from datetime import timedelta
 

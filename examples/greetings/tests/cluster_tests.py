@@ -3,8 +3,6 @@
 Needs `callboard` on the PATH. Starts its own PostgreSQL.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

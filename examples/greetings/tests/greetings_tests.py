@@ -1,7 +1,5 @@
 """The book of greetings, tested without a node."""
 
-from __future__ import annotations
-
 import asyncio
 
 from callboard.testing import TestKit

@@ -1,7 +1,5 @@
 """The counter: an actor whose state outlives every process that runs it."""
 
-from __future__ import annotations
-
 from callboard import ActorError, Code
 
 from gen.incrementor_actor import IncrementorActor, IncrementorCtx, IncrementorReadCtx

@@ -4,8 +4,6 @@ Sagas call it, so its actions are idempotent. Each runs once per order, and rele
 order is not an error.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from callboard import ActorError, Code, Context, JsonActor, ReadContext, action

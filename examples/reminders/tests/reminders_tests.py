@@ -1,7 +1,5 @@
 """The reminders, tested without a node."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import asdict
 from datetime import timedelta

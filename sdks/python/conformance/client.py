@@ -2,13 +2,11 @@
 output.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys
 from dataclasses import asdict
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from typing import Any, cast
 
 from tools import TOOLS
@@ -147,7 +145,7 @@ async def send(client: Client, command: dict[str, Any]) -> Any:
     if "delay_ms" in command:
         options["delay"] = timedelta(milliseconds=command["delay_ms"])
     if "at_ms" in command:
-        options["at"] = datetime.fromtimestamp(command["at_ms"] / 1000, timezone.utc)
+        options["at"] = datetime.fromtimestamp(command["at_ms"] / 1000, UTC)
     accepted = await client.send(
         command["type"], command["key"], command["action"], command.get("argument"), **options
     )

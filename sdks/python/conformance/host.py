@@ -1,13 +1,11 @@
 """The host program of the conformance suite: five actor types, run with the SDK's defaults."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os
 import time
 from dataclasses import dataclass
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from moved import ConformanceMoved
@@ -196,7 +194,7 @@ def tell(ctx: Context[Total], one: dict[str, Any]) -> None:
     if "delay_ms" in one:
         ctx.tell(call, delay=timedelta(milliseconds=one["delay_ms"]))
     elif "at_ms" in one:
-        ctx.tell(call, at=datetime.fromtimestamp(one["at_ms"] / 1000, timezone.utc))
+        ctx.tell(call, at=datetime.fromtimestamp(one["at_ms"] / 1000, UTC))
     else:
         ctx.tell(call)
 

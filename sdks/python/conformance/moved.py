@@ -1,7 +1,5 @@
 """An actor whose state is migrated from JSON to protobuf."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The second version of an application's actor, whose fields differ from the stored ones."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from datetime import timedelta
 from typing import Any

@@ -1,7 +1,5 @@
 """The actor that streams, and attaches reply metadata."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import AsyncIterator
 from dataclasses import dataclass

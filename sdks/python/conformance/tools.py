@@ -1,10 +1,8 @@
 """The commands of the client program for schedules, single actors and dead letters."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from dataclasses import asdict
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from callboard import Call, Client, Overlap, Schedule, When
@@ -14,7 +12,7 @@ Command = dict[str, Any]
 
 def time_of(millis: int) -> datetime | None:
     """Converts a command's time. Returns None for 0."""
-    return datetime.fromtimestamp(millis / 1000, timezone.utc) if millis else None
+    return datetime.fromtimestamp(millis / 1000, UTC) if millis else None
 
 
 def millis_of(time: datetime | None) -> int | None:

@@ -2,13 +2,11 @@
 heartbeats.
 """
 
-from __future__ import annotations
-
 import asyncio
 import enum
 import math
 from dataclasses import dataclass, field, fields
-from datetime import date, datetime, time, timedelta, timezone
+from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
 from typing import Any
 from uuid import UUID
@@ -50,7 +48,7 @@ def usual_values() -> Usual:
         whole=2**53 + 1,
         real=0.1,
         price=Decimal("12345678901234567890.125"),
-        at=datetime(2026, 12, 18, 9, 30, 0, 123_000, timezone.utc),
+        at=datetime(2026, 12, 18, 9, 30, 0, 123_000, UTC),
         day=date(2026, 12, 18),
         clock=time(9, 30),
         span=timedelta(hours=1, minutes=30),
@@ -163,7 +161,7 @@ class ConformanceTyped(JsonActor[State], outcomes=timedelta(hours=24), state_ver
     @action()
     async def spoil(self, ctx: Context[State], argument: dict[str, str]) -> Any:
         """Stores a value that JSON cannot represent."""
-        value = math.nan if argument["value"] == "nan" else datetime.now(timezone.utc)
+        value = math.nan if argument["value"] == "nan" else datetime.now(UTC)
         spoilt: dict[str, Any] = {"list": [0, 1, {"price": value}]}
         if argument["where"] == "reply":
             return spoilt

@@ -1,7 +1,5 @@
 """Tests for TLS and authentication, over real gRPC."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from pathlib import Path

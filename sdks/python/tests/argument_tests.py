@@ -1,7 +1,5 @@
 """Arguments that a caller omits. A node passes an empty HTTP body as JSON null."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from typing import Any

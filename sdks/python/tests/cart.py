@@ -1,7 +1,5 @@
 """JSON actors that several tests use."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """The client against a scripted node, over real gRPC."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from uuid import UUID

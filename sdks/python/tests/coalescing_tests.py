@@ -1,7 +1,5 @@
 """Tests for merging a host's results into few messages."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 

@@ -1,7 +1,5 @@
 """Runs async tests, each with a time limit."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 from collections.abc import Iterator

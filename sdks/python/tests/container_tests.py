@@ -1,7 +1,5 @@
 """A container in a state keeps its behaviour from turn to turn, or is refused."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Callable

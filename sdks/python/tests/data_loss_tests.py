@@ -1,13 +1,11 @@
 """Tests that data is never lost silently: it is preserved, rejected or logged."""
 
-from __future__ import annotations
-
 import asyncio
 import enum
 from collections import defaultdict, deque
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import Any
 from zoneinfo import ZoneInfo
 
@@ -256,7 +254,7 @@ class Clock(JsonActor[Times]):
 async def an_ambiguous_daylight_saving_time_round_trips(fold: int, hour: int) -> None:
     kit = TestKit(Clock)
     await kit.call("note", fold)
-    wanted = datetime(2026, 10, 25, hour, 30, tzinfo=timezone.utc)
+    wanted = datetime(2026, 10, 25, hour, 30, tzinfo=UTC)
     assert (kit.state.at, kit.state.either) == (wanted, wanted)
 
 

@@ -1,8 +1,6 @@
 """Listing, retrying and dropping dead letters by a filter, on a real node."""
 
-from __future__ import annotations
-
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import Any
 
 import pytest
@@ -11,7 +9,7 @@ from callboard import Context, DroppedLetters, JsonActor, RetriedLetters, RetryP
 from real_node import served, until
 
 ONCE = RetryPolicy(attempts=1)
-EPOCH = datetime.fromtimestamp(0, timezone.utc)
+EPOCH = datetime.fromtimestamp(0, UTC)
 
 
 class Sink(JsonActor[list[int]]):

@@ -1,7 +1,5 @@
 """Tests for the choice of nodes and addresses that a host connects to."""
 
-from __future__ import annotations
-
 from callboard.discovery import Discovery
 
 CLUSTER = [(1, "a:1"), (2, "b:1"), (3, "c:1")]

@@ -1,7 +1,5 @@
 """Tests that errors survive pickling and copying."""
 
-from __future__ import annotations
-
 import copy
 import pickle
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """A fake node: a real gRPC server with scripted sessions and calls."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

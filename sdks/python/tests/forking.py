@@ -1,7 +1,5 @@
 """Programs that call actors and fork, as web servers do, or run one event loop after the other."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

@@ -1,7 +1,5 @@
 """The host against a scripted node, over real gRPC."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import signal

@@ -1,7 +1,5 @@
 """Checks that the package has no import cycles."""
 
-from __future__ import annotations
-
 import ast
 import graphlib
 import importlib.util

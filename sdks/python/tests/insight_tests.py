@@ -1,7 +1,5 @@
 """Tests for cluster inspection, against a real node and against fakes for paging and failures."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import AsyncIterator, Callable

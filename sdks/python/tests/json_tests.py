@@ -1,13 +1,11 @@
 """JSON for Python types."""
 
-from __future__ import annotations
-
 import enum
 import os
 import subprocess
 import sys
 from dataclasses import dataclass, field
-from datetime import date, datetime, timedelta, timezone
+from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 from types import MappingProxyType
 from typing import Any, Literal, NamedTuple, Optional, TypedDict
@@ -65,7 +63,7 @@ class Everything:
 
 _EVERYTHING = Everything(
     flag=True,
-    at=datetime(2030, 1, 2, tzinfo=timezone.utc),
+    at=datetime(2030, 1, 2, tzinfo=UTC),
     day=date(2030, 1, 2),
     took=timedelta(seconds=1.5),
     raw=b"\x00\xff",
@@ -88,7 +86,7 @@ def every_supported_type_round_trips_through_json() -> None:
 
 
 def a_time_that_javascript_wrote_is_read() -> None:
-    moment = datetime(2030, 1, 2, tzinfo=timezone.utc)
+    moment = datetime(2030, 1, 2, tzinfo=UTC)
     assert reader(datetime)("2030-01-02T00:00:00.000Z") == moment
 
 

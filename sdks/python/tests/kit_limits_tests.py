@@ -1,7 +1,5 @@
 """The test kit enforces the limits and timeouts of a node."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable

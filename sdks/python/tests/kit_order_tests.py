@@ -1,7 +1,5 @@
 """The order in which the test kit delivers tells and timers, and the attempt that actions see."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from typing import Any
 

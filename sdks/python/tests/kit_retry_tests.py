@@ -1,7 +1,5 @@
 """Tests for retries, long-running actions and deletion in the test kit."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any

@@ -1,7 +1,5 @@
 """Tests that the test kit follows the same rules as a node."""
 
-from __future__ import annotations
-
 import asyncio
 from datetime import date, timedelta
 from decimal import Decimal

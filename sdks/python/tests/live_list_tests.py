@@ -1,7 +1,5 @@
 """Lists, searches, lookups and the deletions of logs, on a real node."""
 
-from __future__ import annotations
-
 from contextlib import aclosing
 from dataclasses import dataclass, field
 from typing import Any

@@ -1,7 +1,5 @@
 """The event loop for tests, in which the test decides when timeouts expire."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Tests that a host logs the code that is blocking its event loop."""
 
-from __future__ import annotations
-
 import logging
 import threading
 

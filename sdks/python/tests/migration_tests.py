@@ -1,7 +1,5 @@
 """A state that was written with another schema is migrated from its bytes, or refused."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Any, TypedDict
 

@@ -1,7 +1,5 @@
 """Tests that common mistakes either work as intended or fail early with advice."""
 
-from __future__ import annotations
-
 import enum
 from collections import defaultdict
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """A host in production: its health, shutdown, reconnects, log and environment."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import random
@@ -105,7 +103,7 @@ class Noisy(JsonActor[list[str]]):
     async def fail(self, ctx: Context[list[str]], text: str) -> None:
         ctx.log.warning("got %s", text)
         error = ValueError(text)
-        error.__notes__ = [text]  # type: ignore[attr-defined]
+        error.__notes__ = [text]
         raise RuntimeError(text) from error
 
     @action

@@ -1,13 +1,11 @@
 """Replies, arguments, messages and log entries are checked like states."""
 
-from __future__ import annotations
-
 import copy
 import math
 import pickle
 from collections.abc import Callable
 from dataclasses import dataclass
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
@@ -98,7 +96,7 @@ def a_timestamp_keeps_its_nanoseconds_until_it_is_changed() -> None:
     text = "2026-12-18T09:30:00.000000917Z"
     read = parse_datetime(text)
     assert type(read) is datetime
-    assert (read.tzinfo, read.tzname()) == (timezone.utc, "UTC")
+    assert (read.tzinfo, read.tzname()) == (UTC, "UTC")
     for same in (read, copy.deepcopy(read), pickle.loads(pickle.dumps(read))):
         assert format_datetime(same) == text
     assert format_datetime(read + timedelta(hours=1)) == "2026-12-18T10:30:00Z"

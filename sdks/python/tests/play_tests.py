@@ -1,7 +1,5 @@
 """Tests that the test kit replays turns that the CLI recorded on a real node."""
 
-from __future__ import annotations
-
 import codecs
 import contextlib
 import subprocess

@@ -1,7 +1,5 @@
 """Tests for forks, signals and proxies in the application's process."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

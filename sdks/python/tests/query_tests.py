@@ -1,13 +1,11 @@
 """Queries, projections and logs: on a real node, in the test kit, and on a node that is too old."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import AsyncIterator, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta, timezone
 from decimal import Decimal
 from pathlib import Path
 from typing import Any
@@ -47,7 +45,7 @@ from generated_queries.lots_pb2 import (
 from loop import LOOP
 from real_node import TIMEOUT, callboard, served, until
 
-NOON = datetime(2030, 1, 1, 12, tzinfo=timezone.utc)
+NOON = datetime(2030, 1, 1, 12, tzinfo=UTC)
 
 
 @dataclass

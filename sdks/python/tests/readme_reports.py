@@ -4,8 +4,6 @@ This is a separate program because reports.py forks workers. Forking is unsafe i
 process, which has the threads and connections of other tests.
 """
 
-from __future__ import annotations
-
 import asyncio
 import importlib
 import os

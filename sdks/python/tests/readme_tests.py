@@ -1,7 +1,5 @@
 """The README's programs, run as a reader would."""
 
-from __future__ import annotations
-
 import importlib
 import os
 import re

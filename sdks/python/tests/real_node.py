@@ -1,7 +1,5 @@
 """A real node, and the command line."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import json

@@ -1,7 +1,5 @@
 """Tests of client routing. The conformance suite covers its behaviour when nodes fail."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

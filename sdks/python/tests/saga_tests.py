@@ -1,7 +1,5 @@
 """Tests that a saga completes or compensates every step, under any failure or crash."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """The JSON Schemas that a host registers."""
 
-from __future__ import annotations
-
 import enum
 import json
 import math

@@ -1,7 +1,5 @@
 """Tests calls of generated methods against an ordinary gRPC server."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Tests that actions cannot tell when a host skips decoding or encoding a state."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Any
 

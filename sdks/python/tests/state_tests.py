@@ -2,15 +2,13 @@
 its actor.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import enum
 import logging
 from collections import Counter, defaultdict
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from datetime import date, datetime, time, timedelta, timezone
+from datetime import UTC, date, datetime, time, timedelta, timezone
 from decimal import Decimal
 from typing import Any, Literal, NamedTuple, Optional, TypedDict
 from uuid import UUID, uuid4
@@ -75,7 +73,7 @@ class Account(BaseModel):
 
     owner: str = Field("", alias="accountOwner")
     token: SecretStr = SecretStr("")
-    opened: datetime = datetime(2030, 1, 1, tzinfo=timezone.utc)
+    opened: datetime = datetime(2030, 1, 1, tzinfo=UTC)
     balance: Decimal = Decimal(0)
 
     @computed_field  # type: ignore[prop-decorator]

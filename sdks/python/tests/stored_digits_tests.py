@@ -1,7 +1,5 @@
 """A turn keeps the nanoseconds of the stored times that it does not change."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from datetime import datetime, time, timedelta

@@ -1,7 +1,5 @@
 """Tests live results behind a proxy that resets idle HTTP/2 streams."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import closing, suppress
 

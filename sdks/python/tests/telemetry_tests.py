@@ -1,7 +1,5 @@
 """Tests hosts and clients with OpenTelemetry enabled, against a real node."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

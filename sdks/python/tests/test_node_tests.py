@@ -1,7 +1,5 @@
 """The kit that starts a real node. The README's tests cover queries, projections and timers."""
 
-from __future__ import annotations
-
 import socket
 import time
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Named timers and internal actions: in the test kit, on a real node, and on an older node."""
 
-from __future__ import annotations
-
 import asyncio
 from datetime import timedelta
 from typing import Any

@@ -1,7 +1,5 @@
 """Generic dataclasses and unions of records arrive as they were written, or are refused."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from datetime import date
 from typing import Any, Generic, TypedDict, TypeVar

@@ -1,7 +1,5 @@
 """Runs type checkers on code that uses the SDK and generated actors."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Tests that a rejected call is blamed on the caller only if its own argument was invalid."""
 
-from __future__ import annotations
-
 import logging
 from dataclasses import dataclass
 from typing import Any

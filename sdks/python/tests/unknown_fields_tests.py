@@ -1,7 +1,5 @@
 """Tests that unknown fields stay with their objects when older code changes a state."""
 
-from __future__ import annotations
-
 import pickle
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace

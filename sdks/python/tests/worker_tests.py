@@ -1,7 +1,5 @@
 """Tests for hosts with worker processes."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """How the tasks, timers and threads of asyncio behave in a workflow and in its replays."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import io

@@ -1,7 +1,5 @@
 """The steps of a host process that receives SIGTERM."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import sys

@@ -1,7 +1,5 @@
 """The fields of an input or a signal that a replay reads differently get a warning."""
 
-from __future__ import annotations
-
 import datetime
 import functools
 import time

@@ -1,7 +1,5 @@
 """The inputs of children and restarts, skipped clean-ups, and the variables that an undo reads."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools
@@ -9,7 +7,7 @@ from collections import deque
 from collections.abc import AsyncIterator
 from contextvars import ContextVar
 from dataclasses import dataclass
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from typing import Any
 from zoneinfo import ZoneInfo
@@ -67,7 +65,7 @@ class Basket(BaseModel):
     ("kind", "value", "loss"),
     [
         (Plan, Plan(datetime(2027, 3, 1, 9, tzinfo=ZoneInfo("Europe/Rome"))), "Europe/Rome"),
-        (Plan, Plan(datetime(2027, 3, 1, 9, tzinfo=timezone.utc)), ""),
+        (Plan, Plan(datetime(2027, 3, 1, 9, tzinfo=UTC)), ""),
         (list[Payment], [CardPayment(cents=1)], "the subclass CardPayment"),
         (list[Payment], [Payment(cents=1)], ""),
         (Patch, Patch(name="Ada"), "which fields of Patch are unset"),
@@ -107,8 +105,8 @@ async def an_input_that_loses_a_detail_is_reported(
     ("value", "loss"),
     [
         (Plan(datetime(2027, 3, 1, 9, tzinfo=ZoneInfo("Europe/Rome"))), "Europe/Rome"),
-        (LatePlan(datetime(2027, 3, 1, 9, tzinfo=timezone.utc)), "the subclass LatePlan"),
-        (Plan(datetime(2027, 3, 1, 9, tzinfo=timezone.utc)), ""),
+        (LatePlan(datetime(2027, 3, 1, 9, tzinfo=UTC)), "the subclass LatePlan"),
+        (Plan(datetime(2027, 3, 1, 9, tzinfo=UTC)), ""),
     ],
 )
 async def a_result_that_loses_a_detail_is_reported_to_the_parent(value: Plan, loss: str) -> None:
@@ -145,7 +143,7 @@ async def a_run_without_an_input_gets_the_default_of_its_function() -> None:
 async def the_error_of_a_step_keeps_its_notes() -> None:
     def fail() -> None:
         error = KeyError("row")
-        vars(error)["__notes__"] = ["in line 3"]  # Python 3.10 lacks `add_note`.
+        error.add_note("in line 3")
         raise error
 
     @workflow

@@ -1,7 +1,5 @@
 """A loser of `wf.race` leaves the same state as a task that asyncio has cancelled."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Any
@@ -180,7 +178,7 @@ async def a_loser_does_not_take_its_stop_for_an_error_of_the_network() -> None:
         async def fetch(wf: Workflow) -> None:
             try:
                 await wf.sleep("slow", 3600)
-            except (OSError, asyncio.TimeoutError):
+            except TimeoutError, OSError:
                 down.append("slow")
 
         await wf.race("r", slow=fetch, fast=lambda wf: wf.step("get", str))

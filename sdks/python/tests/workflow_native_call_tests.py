@@ -1,7 +1,5 @@
 """The clock, random values and files give a warning outside a step, and none inside one."""
 
-from __future__ import annotations
-
 import hashlib
 import logging
 import os
@@ -12,7 +10,7 @@ import time
 import uuid
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
@@ -31,14 +29,14 @@ class Booking:
 
 class Stamping(logging.Filter):
     def filter(self, record: logging.LogRecord) -> bool:
-        return datetime.now(timezone.utc).year < 0
+        return datetime.now(UTC).year < 0
 
 
 LOG = logging.getLogger(__name__)
 LOG.addFilter(Stamping())
 CALLS: dict[str, tuple[Callable[[], object], str]] = {
     "datetime": (
-        lambda: datetime.now(timezone.utc),
+        lambda: datetime.now(UTC),
         "NATIVE_CLOCK: the function calls datetime.now",
     ),
     "time": (lambda: time.time(), "NATIVE_CLOCK"),

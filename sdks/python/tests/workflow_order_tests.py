@@ -1,7 +1,5 @@
 """A replay gets the items of a step's result in their order, even if a class reorders them."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

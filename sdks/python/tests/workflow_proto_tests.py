@@ -1,7 +1,5 @@
 """A workflow that a proto declares: its generated code, its service and its schema."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import subprocess

@@ -1,7 +1,5 @@
 """The races of asyncio in a workflow: timers that decide them, and losers that wait for signals."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable
 from typing import Any

@@ -1,7 +1,5 @@
 """A deploy that renames a field or an error class gets a warning, and unchanged code gets none."""
 
-from __future__ import annotations
-
 import contextlib
 import gc
 import importlib

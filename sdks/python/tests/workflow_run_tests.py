@@ -1,10 +1,7 @@
 """What is particular to workflows in Python. tests/workflows has the common behaviour."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
-import sys
 import threading
 import time
 import weakref
@@ -131,7 +128,7 @@ async def a_timer_of_asyncio_blocks_the_run_instead_of_choosing_its_path(server:
     async def impatient(wf: Workflow, _: None) -> str:
         try:
             await asyncio.wait_for(wf.signal("go"), 0.3)
-        except asyncio.TimeoutError:
+        except TimeoutError:
             return "late"
         return "signalled"
 
@@ -178,30 +175,28 @@ async def a_step_with_another_type_cannot_return_none(server: str) -> None:
             await forgetful.ref(client, "r").run()
 
 
-if sys.version_info >= (3, 11):
+async def a_task_group_fails_the_run_with_its_first_error(server: str) -> None:
+    started = asyncio.Event()
+    undone: list[object] = []
 
-    async def a_task_group_fails_the_run_with_its_first_error(server: str) -> None:
-        started = asyncio.Event()
-        undone: list[object] = []
+    async def slow() -> None:
+        started.set()
+        await asyncio.Event().wait()
 
-        async def slow() -> None:
-            started.set()
-            await asyncio.Event().wait()
+    async def reject() -> None:
+        await started.wait()
+        raise ActorError(Code.ABORTED, "SOLD_OUT")
 
-        async def reject() -> None:
-            await started.wait()
-            raise ActorError(Code.ABORTED, "SOLD_OUT")
+    @workflow
+    async def grouped(wf: Workflow, _: None) -> None:
+        async with asyncio.TaskGroup() as group:
+            group.create_task(wf.step("slow", slow, undo=undone.append))
+            group.create_task(wf.step("reject", reject))
 
-        @workflow
-        async def grouped(wf: Workflow, _: None) -> None:
-            async with asyncio.TaskGroup() as group:
-                group.create_task(wf.step("slow", slow, undo=undone.append))
-                group.create_task(wf.step("reject", reject))
-
-        async with served(server, grouped) as client:
-            with pytest.raises(ActorError, match="SOLD_OUT"):
-                await grouped.ref(client, "r").run()
-        assert undone == [None]
+    async with served(server, grouped) as client:
+        with pytest.raises(ActorError, match="SOLD_OUT"):
+            await grouped.ref(client, "r").run()
+    assert undone == [None]
 
 
 async def a_result_keeps_its_declared_type() -> None:

@@ -1,7 +1,5 @@
 """Tests for side effects in the test kit: tells, broadcasts, pipes, forwards and timers."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from datetime import timedelta
 from typing import Any

@@ -1,13 +1,10 @@
 """The results, arguments, errors, checkpoints and statuses of workflows keep their Python types."""
 
-from __future__ import annotations
-
 import enum
 import itertools
-import sys
 from collections import OrderedDict, defaultdict, deque
 from dataclasses import dataclass, field
-from datetime import date, datetime, timezone
+from datetime import UTC, date, datetime
 from decimal import Decimal
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -30,7 +27,6 @@ from callboard import (
     workflow,
 )
 from callboard.codec import JsonCodec
-from callboard.errorfields import GROUP
 from callboard.stepvalues import StepCodec, fingerprint
 from callboard.testing import TestNode
 from real_node import served
@@ -38,7 +34,7 @@ from real_node import served
 pytestmark = pytest.mark.usefixtures("node_binary")
 
 
-class Color(str, enum.Enum):
+class Color(str, enum.Enum):  # noqa: UP042 (applications still use this form)
     RED = "red"
 
 
@@ -71,7 +67,7 @@ class GatewayError(ConnectionError):
 
 RECEIPT = Receipt(Decimal("0.10"), Duration(seconds=3))
 VALUES: list[Any] = [
-    *(RECEIPT, User(id=UUID(int=1)), datetime(2030, 1, 2, tzinfo=timezone.utc), UUID(int=2)),
+    *(RECEIPT, User(id=UUID(int=1)), datetime(2030, 1, 2, tzinfo=UTC), UUID(int=2)),
     *(Color.RED, Point(1, Decimal(2)), (1, "a"), (), {1, 2}, {3: b"x"}, {"a": [Color.RED, None]}),
     *(deque([1, Decimal(2)], maxlen=2), {"a": [OrderedDict(b=1, a=2)]}),
     *(Duration(), [Duration(seconds=1)], None, {"$pythonTypes": "os:system", "value": "x"}),
@@ -390,16 +386,16 @@ async def an_error_keeps_its_causes_and_names_its_missing_fields() -> None:
         assert failed.value.code == Code.INTERNAL
 
 
-@pytest.mark.skipif(sys.version_info < (3, 11), reason="needs ExceptionGroup")
 async def a_group_keeps_its_errors_and_its_unhandled_rest_fails_the_run() -> None:
     def both() -> None:
-        raise GROUP("both", [Declined(RECEIPT), KeyError("sku")])
+        raise ExceptionGroup("both", [Declined(RECEIPT), KeyError("sku")])
 
     @workflow
     async def grouped(wf: Workflow, _: None) -> None:
-        with pytest.raises(GROUP) as caught:
+        with pytest.raises(ExceptionGroup) as caught:
             await wf.step("both", both, retry=RetryPolicy(1))
-        declined, rest = caught.value.split(Declined)
+        group: Any = caught.value
+        declined, rest = group.split(Declined)
         assert [(one.reason, one.receipt) for one in declined.exceptions] == [("DECLINED", RECEIPT)]
         raise rest
 

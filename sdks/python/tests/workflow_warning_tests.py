@@ -1,7 +1,5 @@
 """Mistakes in a workflow get a warning, and the correct code that resembles them gets none."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools

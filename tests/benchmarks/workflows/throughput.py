@@ -79,7 +79,7 @@ def measure(args: argparse.Namespace) -> list[str]:
             try:
                 for name, result in sample_rows(kind, args).items():
                     results[name][kind].append(result)
-            except (AssertionError, OSError):
+            except AssertionError, OSError:
                 traceback.print_exc()
                 kinds.remove(kind)
     for name, systems in results.items():

@@ -36,7 +36,7 @@ def describe(error: BaseException) -> Json:
 
 @dataclass
 class Attempt:
-    execution: "Execution"
+    execution: Execution
     name: str
     order: Json
     aborted: threading.Event = field(default_factory=threading.Event)
@@ -46,7 +46,7 @@ class Attempt:
         identity = {"name": self.name, "number": self.order["number"]}
         return self.execution.post("/attempt", identity | fields) is not None
 
-    def run(self, body: "Body", report: Callable[[Json], None]) -> None:
+    def run(self, body: Body, report: Callable[[Json], None]) -> None:
         work = spawn(body, self)
         if not wait([work], WATCH_DELAY_S).done:
             watch: Future = Future()

@@ -31,7 +31,7 @@ class Script:
     def run(self, program: list[Json]) -> list[Any]:
         return [self.apply(instruction) for instruction in program]
 
-    def scope(self, name: str) -> "Script":
+    def scope(self, name: str) -> Script:
         return replace(self, prefix=f"{self.prefix}{name}/")
 
     def apply(self, it: Json) -> Any:

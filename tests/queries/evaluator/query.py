@@ -19,7 +19,7 @@ class Join:
     alias: str
     path: str
     # The lookup whose actor has the key, if it is not the ticket.
-    parent: "Join | None" = None
+    parent: Join | None = None
 
     @property
     def sql(self) -> str:

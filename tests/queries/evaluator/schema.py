@@ -1,7 +1,7 @@
 """The indexes and the random states of tickets, agents and teams."""
 # ruff: noqa: RUF001 - the texts use look-alike characters on purpose
 
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta, timezone
 from random import Random
 from typing import Any
 
@@ -89,7 +89,7 @@ def random_text(rng: Random, most: int) -> str:
 
 def random_time(rng: Random) -> datetime:
     if rng.random() < 0.4:
-        return datetime.now(timezone.utc) + timedelta(hours=rng.uniform(-1, 1) ** 3 * 2000)
+        return datetime.now(UTC) + timedelta(hours=rng.uniform(-1, 1) ** 3 * 2000)
     minutes = rng.choice([0, 30, 60, 90, 600, 1380, 1440]) * rng.choice([-1, 1])
     offset = timedelta(minutes=minutes, milliseconds=rng.choice([0, -1]))
     return datetime.fromisoformat(rng.choice(INSTANTS)) + offset

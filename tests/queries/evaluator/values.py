@@ -2,12 +2,12 @@
 
 import calendar
 import contextlib
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta, timezone
 from decimal import Decimal
 from typing import Any
 from zoneinfo import ZoneInfo
 
-EPOCH = datetime.fromtimestamp(0, timezone.utc)
+EPOCH = datetime.fromtimestamp(0, UTC)
 NULL = (0,)
 
 
@@ -52,7 +52,7 @@ def as_timestamp(value: Any) -> datetime | None:
         return EPOCH + timedelta(milliseconds=value)
     with contextlib.suppress(TypeError, ValueError):
         time = value if isinstance(value, datetime) else datetime.fromisoformat(value)
-        return time.replace(tzinfo=time.tzinfo or timezone.utc).astimezone(timezone.utc)
+        return time.replace(tzinfo=time.tzinfo or UTC).astimezone(UTC)
     return None
 
 
@@ -73,7 +73,7 @@ def bucket(unit: str, time: datetime, zone_name: str) -> datetime:
         "year": day.replace(day=1, month=1),
     }[unit]
     # The round trip moves a skipped midnight to the first time that exists.
-    start = start.astimezone(timezone.utc).astimezone(zone)
+    start = start.astimezone(UTC).astimezone(zone)
     return start.replace(tzinfo=timezone(start.utcoffset()))
 
 

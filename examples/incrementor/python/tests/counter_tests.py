@@ -1,7 +1,5 @@
 """The counter, tested without a node."""
 
-from __future__ import annotations
-
 import asyncio
 from datetime import timedelta
 

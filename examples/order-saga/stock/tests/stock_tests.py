@@ -1,7 +1,5 @@
 """The stock, tested without a node."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 

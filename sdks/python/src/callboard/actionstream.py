@@ -4,8 +4,6 @@ The call is retried like any other until its first item arrives. After that, a r
 messages, so every error is raised to the reader.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator
 from typing import Any, TypeVar
 
@@ -31,7 +29,7 @@ async def read_action(
     action: ActionDef[Any, Rep],
     options: CallOptions,
     default_timeout: float,
-) -> AsyncGenerator[Rep, None]:
+) -> AsyncGenerator[Rep]:
     """Yields the messages of one call until its turn has committed."""
     timeout = timeout_millis(options.get("timeout")) / 1000 or default_timeout
 

@@ -1,7 +1,5 @@
 """Base classes for actors, and the binding of an actor class to a host."""
 
-from __future__ import annotations
-
 import dataclasses
 import inspect
 import typing
@@ -29,6 +27,7 @@ from .jsoncontainers import empty
 from .jsonvalue import converter_for
 from .ref import ActorRef, JsonRef
 from .sideeffects import Forward, Pipe
+from .signatures import signature
 from .statecodec import Migrate
 
 S = TypeVar("S")
@@ -217,7 +216,7 @@ def _migrate(cls: type[Any], name: str) -> Migrate | None:
     method = getattr(cls, name, None)
     if method is None:
         return None
-    if not callable(method) or len(inspect.signature(method).parameters) != 2:
+    if not callable(method) or len(signature(method).parameters) != 2:
         raise TypeError(
             f"{cls.__name__}.{name} must be a static method that takes the old state and its "
             "version, and returns the new state"
@@ -228,7 +227,7 @@ def _migrate(cls: type[Any], name: str) -> Migrate | None:
 def _migrates(cls: type[Any], name: str) -> bool:
     """Returns whether `name` is a state migration, as opposed to an ordinary instance method."""
     method = getattr(cls, name, None)
-    names = list(inspect.signature(method).parameters) if callable(method) else []
+    names = list(signature(method).parameters) if callable(method) else []
     return len(names) == 2 and names[0] != "self"
 
 
@@ -260,7 +259,7 @@ class BoundAction:
         self.takes_argument = definition.takes_argument
         #: True if the method's argument has a default value.
         self.has_default = any(
-            one.default is not one.empty for one in inspect.signature(function).parameters.values()
+            one.default is not one.empty for one in signature(function).parameters.values()
         )
         self.argument: Codec[Any] = definition.argument
         self.reply: Codec[Any] = definition.reply
@@ -309,7 +308,7 @@ def bind(actor: type[Actor[Any, Any]]) -> BoundActor:
     bound = BoundActor(actor, vars(actor).get(_FACTORY, actor))
     if bound.factory is actor:
         try:
-            inspect.signature(actor).bind()
+            signature(actor).bind()
         except TypeError as error:
             name = actor.__name__
             raise TypeError(

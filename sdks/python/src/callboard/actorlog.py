@@ -1,7 +1,5 @@
 """Reads an actor's log."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Mapping
 from dataclasses import dataclass

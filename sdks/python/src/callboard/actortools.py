@@ -1,11 +1,9 @@
 """Administrative operations on individual actors."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import Any, Generic, TypeVar, Unpack
 
 from .codec import any_value
 from .definition import ActorDef
@@ -17,9 +15,6 @@ from .protocol.callboard.control.v1.control_rpc import ActorsService
 from .protocol.callboard.type.v1 import type_pb2
 from .schedules import Unary
 from .times import from_millis, to_millis
-
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
 
 S = TypeVar("S")
 

@@ -1,7 +1,5 @@
 """The attempts that a host runs. They outlive their turn and their session."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools

@@ -1,7 +1,5 @@
 """Exponential backoff with full jitter, so that clients do not all retry at the same moment."""
 
-from __future__ import annotations
-
 import random
 
 #: The longest delay between attempts to reconnect, in seconds. With this value, a client with three

@@ -1,7 +1,5 @@
 """The client for programs without an event loop."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import os
@@ -17,14 +15,11 @@ from collections.abc import (
     Iterator,
 )
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, TypeVar, Unpack
 
 from .blockingqueries import BlockingQueries
 from .client import Client
 from .ref import Accepted, CallOptions, SendOptions
-
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
 
 T = TypeVar("T")
 
@@ -47,7 +42,7 @@ class BlockingClient(BlockingQueries):
         #: The number of calls in flight.
         self._busy = 0
         #: The query results that are being read. Stopping the loop would silently cut them short.
-        self._readers: weakref.WeakSet[AsyncGenerator[Any, None]] = weakref.WeakSet()
+        self._readers: weakref.WeakSet[AsyncGenerator[Any]] = weakref.WeakSet()
         _CLIENTS.add(self)
 
     def __enter__(self) -> BlockingClient:
@@ -89,7 +84,7 @@ class BlockingClient(BlockingQueries):
             except StopAsyncIteration:
                 return
 
-    def _iterate(self, items: AsyncGenerator[T, None]) -> Generator[T, None, None]:
+    def _iterate(self, items: AsyncGenerator[T]) -> Generator[T]:
         # The event loop closes `items` when the reader drops it.
         self._readers.add(items)
         try:

@@ -1,18 +1,13 @@
 """The blocking client's methods for queries and logs."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import AsyncGenerator, Coroutine, Generator
-from typing import TYPE_CHECKING, Any
+from typing import Any, Unpack
 
 from .actorlog import LogEntry, LogOptions, LogPage
 from .client import Client
 from .queries import ActorType, QueryOptions, ReadOptions, SqlOptions, Value
 from .queryrows import Page
-
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
 
 
 class BlockingQueries(ABC):
@@ -25,7 +20,7 @@ class BlockingQueries(ABC):
         """Runs a call and returns its result."""
 
     @abstractmethod
-    def _iterate(self, items: AsyncGenerator[Value, None]) -> Generator[Value, None, None]:
+    def _iterate(self, items: AsyncGenerator[Value]) -> Generator[Value]:
         """Reads a generator, and closes it when the reader stops."""
 
     def query(
@@ -48,7 +43,7 @@ class BlockingQueries(ABC):
         *,
         row: type[Value] | None = None,
         **options: Unpack[QueryOptions],
-    ) -> Generator[Value, None, None]:
+    ) -> Generator[Value]:
         """Yields all rows of a declared query."""
         return self._iterate(
             self.client.query_all(actor_type, name, parameters, row=row, **options)
@@ -62,7 +57,7 @@ class BlockingQueries(ABC):
         *,
         row: type[Value] | None = None,
         **options: Unpack[QueryOptions],
-    ) -> Generator[Page[Value], None, None]:
+    ) -> Generator[Page[Value]]:
         """Yields a page of a declared query, and again after each change."""
         return self._iterate(self.client.watch(actor_type, name, parameters, row=row, **options))
 
@@ -84,7 +79,7 @@ class BlockingQueries(ABC):
         *,
         row: type[Value] | None = None,
         **options: Unpack[SqlOptions],
-    ) -> Generator[Value, None, None]:
+    ) -> Generator[Value]:
         """Yields all rows of an ad-hoc query."""
         return self._iterate(self.client.sql_all(text, parameters, row=row, **options))
 
@@ -95,7 +90,7 @@ class BlockingQueries(ABC):
         *,
         row: type[Value] | None = None,
         **options: Unpack[SqlOptions],
-    ) -> Generator[Page[Value], None, None]:
+    ) -> Generator[Page[Value]]:
         """Yields a page of an ad-hoc query, and again after each change."""
         return self._iterate(self.client.watch_sql(text, parameters, row=row, **options))
 
@@ -118,7 +113,7 @@ class BlockingQueries(ABC):
         after: int = 0,
         entry: type[Value] | None = None,
         **options: Unpack[ReadOptions],
-    ) -> Generator[LogEntry[Value], None, None]:
+    ) -> Generator[LogEntry[Value]]:
         """Yields the entries after position `after`, and waits for new entries."""
         return self._iterate(
             self.client.follow_log(actor_type, key, after=after, entry=entry, **options)
@@ -132,7 +127,7 @@ class BlockingQueries(ABC):
         after: int = 0,
         entry: type[Value] | None = None,
         **options: Unpack[ReadOptions],
-    ) -> Generator[LogPage[Value], None, None]:
+    ) -> Generator[LogPage[Value]]:
         """Like `follow_log`, but yields pages with `first_position` and `exists`."""
         return self._iterate(
             self.client.follow_log_pages(actor_type, key, after=after, entry=entry, **options)

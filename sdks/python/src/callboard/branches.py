@@ -4,8 +4,6 @@ A replay receives in one batch what the first execution received hours apart. Th
 therefore hands over one event, and runs the function's callbacks until none is left.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import functools
@@ -15,7 +13,7 @@ from typing import Any, Protocol
 
 from . import foreignwaits
 from .foreignwaits import TOLERATED, ForeignWait
-from .losers import BranchTask, current_branch, mark_lost
+from .losers import BranchTask, mark_lost
 from .nativecalls import NativeCalls
 from .receivers import Receivers
 from .stablesets import NumberedFuture
@@ -166,7 +164,6 @@ class Branches:
         """Replaces the loop's method."""
         self._futures += 1
         task = BranchTask(self._futures, work, loop=self._loop, **options)
-        task.creator = current_branch()
         self._tasks[task] = None
         task.add_done_callback(self._forget, context=self._context)
         return task

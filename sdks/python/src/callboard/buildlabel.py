@@ -1,7 +1,5 @@
 """Computes the label `callboard.build`, from which a node learns of a deploy without a version."""
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import inspect

@@ -5,8 +5,6 @@ This does not work for a saga step, because each attempt of a step is a new turn
 step's calls are therefore derived from the step instead of the turn.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping
 

@@ -1,7 +1,5 @@
 """The call queues of one client. An actor has a queue only while it has unanswered calls."""
 
-from __future__ import annotations
-
 import asyncio
 
 from .callqueue import QUEUED_CALLS_MAX, CallQueue

@@ -10,8 +10,6 @@ calls in flight. The window starts at one call and grows with each reply.
 The queue also waits while its calls in flight are on a stream that takes no new calls.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from dataclasses import dataclass

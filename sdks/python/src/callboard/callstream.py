@@ -1,7 +1,5 @@
 """One InvokeStream on its own connection."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any, Protocol
 

@@ -1,7 +1,5 @@
 """Describes the data that the body of a step captures, which a replay compares."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import enum

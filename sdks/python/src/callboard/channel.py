@@ -1,7 +1,5 @@
 """gRPC channels to nodes: keepalive, fork safety, and batching of outgoing messages."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

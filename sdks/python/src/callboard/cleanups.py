@@ -4,8 +4,6 @@ asyncio cancels each task of a TaskGroup once. In a cancelled run, each task get
 and the first task that ends then makes the group cancel the others during their clean-up.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

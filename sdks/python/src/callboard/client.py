@@ -1,7 +1,5 @@
 """The client, which calls actors with request ids, deadlines and safe retries."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import (
     AsyncGenerator,
@@ -11,7 +9,7 @@ from collections.abc import (
 from contextlib import aclosing
 from dataclasses import dataclass
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar, Unpack, overload
 
 import grpc
 from google.protobuf import json_format
@@ -68,8 +66,6 @@ from .telemetry import with_active_trace
 from .transport import Nodes, ServerStream, Transport, UnaryTransport
 
 if TYPE_CHECKING:
-    from typing_extensions import Unpack
-
     from .actor import Actor
 
 S = TypeVar("S")
@@ -227,7 +223,7 @@ class Client(Insight, ClientQueries):
         action: ActionDef[Req, Rep],
         argument: Req | None,
         options: CallOptions,
-    ) -> AsyncGenerator[Rep, None]:
+    ) -> AsyncGenerator[Rep]:
         """Calls a streaming action and yields its messages. Used by references. Raises
         `CallError`.
         """
@@ -240,7 +236,7 @@ class Client(Insight, ClientQueries):
 
     async def _read_live(
         self, target: ActorId, query: ActionDef[Any, Rep], argument: object, options: CallOptions
-    ) -> AsyncGenerator[Rep, None]:
+    ) -> AsyncGenerator[Rep]:
         def request() -> InvokeRequest:
             message = self._request(target, query.name, options)
             _fill_argument(message, query, argument)

@@ -1,12 +1,10 @@
 """The client's methods for queries and logs."""
 
-from __future__ import annotations
-
 import copy
 from abc import abstractmethod
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
-from typing import TYPE_CHECKING, Any
+from typing import Any, Unpack
 
 from .actorlog import READ_LOG, LogEntry, LogOptions, LogPage, read_entry, read_log, read_log_page
 from .definition import ActionDef, Rep, Req
@@ -24,9 +22,6 @@ from .queries import (
 from .queryrows import Page, read_page
 from .ref import Caller, CallOptions
 
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
-
 
 class ClientQueries(Caller):
     """Runs queries and reads logs. These calls need no host, and activate no actor. They raise
@@ -40,7 +35,7 @@ class ClientQueries(Caller):
         action: ActionDef[Req, Rep],
         argument: Req | None,
         options: CallOptions,
-    ) -> AsyncGenerator[Rep, None]:
+    ) -> AsyncGenerator[Rep]:
         """Yields the messages of a query. Encodes `argument` again for each subscription."""
 
     async def query(
@@ -67,7 +62,7 @@ class ClientQueries(Caller):
         *,
         row: type[Value] | None = None,
         **options: Unpack[QueryOptions],
-    ) -> AsyncGenerator[Value, None]:
+    ) -> AsyncGenerator[Value]:
         """Like `query`, but yields the rows of all pages."""
         return Query.declared(actor_type, name, parameters, row, options).rows(self)
 
@@ -79,7 +74,7 @@ class ClientQueries(Caller):
         *,
         row: type[Value] | None = None,
         **options: Unpack[QueryOptions],
-    ) -> AsyncGenerator[Page[Value], None]:
+    ) -> AsyncGenerator[Page[Value]]:
         """Like `query`, but yields the whole page again after each change or reconnection."""
         return self._watch(Query.declared(actor_type, name, parameters, row, options))
 
@@ -101,7 +96,7 @@ class ClientQueries(Caller):
         *,
         row: type[Value] | None = None,
         **options: Unpack[SqlOptions],
-    ) -> AsyncGenerator[Value, None]:
+    ) -> AsyncGenerator[Value]:
         """Like `sql`, but yields the rows of all pages."""
         return Query.ad_hoc(text, parameters, row, options).rows(self)
 
@@ -112,7 +107,7 @@ class ClientQueries(Caller):
         *,
         row: type[Value] | None = None,
         **options: Unpack[SqlOptions],
-    ) -> AsyncGenerator[Page[Value], None]:
+    ) -> AsyncGenerator[Page[Value]]:
         """Like `sql`, but yields the whole page again after each change or reconnection."""
         return self._watch(Query.ad_hoc(text, parameters, row, options))
 
@@ -137,7 +132,7 @@ class ClientQueries(Caller):
         after: int = 0,
         entry: type[Value] | None = None,
         **options: Unpack[ReadOptions],
-    ) -> AsyncGenerator[LogEntry[Value], None]:
+    ) -> AsyncGenerator[LogEntry[Value]]:
         """Yields each entry after position `after` once, and waits for new entries. Continues
         from the last position after a lost connection.
         """
@@ -158,7 +153,7 @@ class ClientQueries(Caller):
         after: int = 0,
         entry: type[Value] | None = None,
         **options: Unpack[ReadOptions],
-    ) -> AsyncGenerator[LogPage[Value], None]:
+    ) -> AsyncGenerator[LogPage[Value]]:
         """Like `follow_log`, but yields pages with `first_position` and `exists`. A change of
         either yields a page, which may be empty.
         """
@@ -171,7 +166,7 @@ class ClientQueries(Caller):
                     argument["after"] = page["entries"][-1]["position"]
                 yield read_log_page(page, entry)
 
-    async def _watch(self, query: Query) -> AsyncGenerator[Page[Any], None]:
+    async def _watch(self, query: Query) -> AsyncGenerator[Page[Any]]:
         target = self.actor_id(query.actor_type, "")
         messages = self.invoke_streaming(target, query.action, query.argument, query.options)
         current: dict[str, Any] = {}

@@ -2,8 +2,6 @@
 time in seconds or a date stays the same.
 """
 
-from __future__ import annotations
-
 import dis
 import functools
 import inspect

@@ -1,7 +1,5 @@
 """Merges the results of several incoming messages into one outgoing message."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 

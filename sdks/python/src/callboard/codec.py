@@ -1,7 +1,5 @@
 """Codecs that convert between values and payloads, as protobuf or as JSON."""
 
-from __future__ import annotations
-
 import functools
 from typing import Any, Generic, Protocol, TypeVar
 

@@ -4,8 +4,6 @@ A function can reassign a variable that an `undo` has captured, as a loop does. 
 warning, because an `undo` may read the new value on purpose.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable
 from contextvars import Context

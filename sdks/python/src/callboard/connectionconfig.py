@@ -1,7 +1,5 @@
 """Connection settings of a client or host: node addresses, TLS and the authentication token."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable
 

@@ -2,8 +2,6 @@
 of one node does not affect the sessions with other nodes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import logging
@@ -77,7 +75,7 @@ class Connector:
         leaving = [self._drain(one, run, permanent) for one, run in self._sessions.items()]
         try:
             await asyncio.wait_for(asyncio.gather(*leaving), timeout)
-        except asyncio.TimeoutError:
+        except TimeoutError:
             LOG.warning(
                 "drain timed out after %.0f s; unfinished turns from %s will run on another host",
                 self._connections.config.drain_timeout,

@@ -4,8 +4,6 @@ A container can lose its class, a deque its `maxlen`, and a defaultdict its fact
 all three, so comparing the values does not detect these losses.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 from collections import defaultdict, deque

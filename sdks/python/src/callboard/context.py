@@ -1,12 +1,10 @@
 """The context that an action receives: state, caller, metadata, time, and calls to other actors."""
 
-from __future__ import annotations
-
 import logging
 import types
 from collections.abc import Awaitable, Callable, Mapping
-from datetime import datetime, timedelta, timezone
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from datetime import UTC, datetime, timedelta
+from typing import TYPE_CHECKING, Any, Generic, TypeVar, Unpack
 
 from . import logs
 from .actorlog import LogOptions, LogPage, read_log
@@ -20,8 +18,6 @@ from .streams import StreamType, stream_name
 from .timers import TIMER_ENTRY, check_timer
 
 if TYPE_CHECKING:
-    from typing_extensions import Unpack
-
     from .callids import CallIds
     from .protocol.callboard.host.v1.host_pb2 import Turn, TurnRun
     from .protocol.callboard.type.v1 import type_pb2
@@ -152,7 +148,7 @@ class ReadContext(Generic[S]):
     @property
     def created_at(self) -> datetime:
         """When the logical call was first made, by the caller's clock, in UTC."""
-        return datetime.fromtimestamp(self._turn.created_at_ms / 1000, timezone.utc)
+        return datetime.fromtimestamp(self._turn.created_at_ms / 1000, UTC)
 
     @property
     def deadline(self) -> datetime:
@@ -168,7 +164,7 @@ class ReadContext(Generic[S]):
         and the node's test clock control it.
         """
         seconds = self._running.now() + self._run.clock_offset_ms / 1000
-        return datetime.fromtimestamp(seconds, timezone.utc)
+        return datetime.fromtimestamp(seconds, UTC)
 
     @property
     def cancelled(self) -> bool:

@@ -1,7 +1,5 @@
 """Tracks the current turn, to detect when an action uses a `Client` to call its own actor."""
 
-from __future__ import annotations
-
 from contextvars import ContextVar
 from typing import TYPE_CHECKING
 

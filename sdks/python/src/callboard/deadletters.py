@@ -1,11 +1,9 @@
 """Manages dead letters: calls and channel messages that could not be delivered."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, TypedDict
+from typing import Any, TypedDict, Unpack
 
 from .codec import any_value
 from .errors import CallError
@@ -15,9 +13,6 @@ from .protocol.callboard.control.v1 import dead_letters_pb2 as letters_pb
 from .protocol.callboard.control.v1.dead_letters_rpc import DeadLettersService
 from .schedules import Unary
 from .times import from_millis, to_millis
-
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,7 +1,5 @@
 """The declarations of tools, queries, projections, logs and call history."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Sequence
 from dataclasses import KW_ONLY, dataclass, replace

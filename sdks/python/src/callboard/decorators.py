@@ -1,10 +1,7 @@
 """The decorators `@action` and `@timer`, and the action definitions derived from them."""
 
-from __future__ import annotations
-
 import dataclasses
 import inspect
-import types
 import typing
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -15,6 +12,7 @@ from .codec import JsonCodec, ReplyCodec
 from .declarations import Source, Tool
 from .definition import INIT_ACTIONS, ActionDef, ActorDef, Channel, RetryPolicy, Timer
 from .protocol.callboard.options.v1 import options_pb2
+from .signatures import annotation, signature
 
 F = TypeVar("F", bound=Callable[..., Any])
 Feed = TypeVar("Feed", Channel, Source)
@@ -164,7 +162,7 @@ def with_timers(cls: type[Any], base: ActorDef[Any]) -> ActorDef[Any]:
 
 
 def _timer_action(cls: type[Any], attribute: str) -> ActionDef[Any, Any]:
-    if len(inspect.signature(getattr(cls, attribute)).parameters) != 2:
+    if len(signature(getattr(cls, attribute)).parameters) != 2:
         raise TypeError(f"timer {cls.__name__}.{attribute} must take a context and nothing else")
     # `@action` does not define new actions on a generated class, so a method with both `@timer` and
     # `@action` can reach this point. Its `internal` option must still apply.
@@ -222,7 +220,7 @@ def _argument(name: str, static: Any, function: Any) -> str:
     """Validates an action's signature. Returns the name of its argument, or "" if it has none."""
     if inspect.isgeneratorfunction(function):
         raise TypeError(f"{name} is a synchronous generator; a streaming action must use async def")
-    parameters = list(inspect.signature(function).parameters.values())
+    parameters = list(signature(function).parameters.values())
     declared = parameters if isinstance(static, staticmethod) else parameters[1:]
     if not declared and not any(one.kind is one.VAR_POSITIONAL for one in parameters):
         raise TypeError(f"{name} must take a context: def {function.__name__}(self, ctx)")
@@ -243,7 +241,7 @@ def _is_optional(function: Any, argument: str, annotated: Any) -> bool:
 
 
 def _has_default(function: Any, argument: str) -> bool:
-    return inspect.signature(function).parameters[argument].default is not inspect.Parameter.empty
+    return signature(function).parameters[argument].default is not inspect.Parameter.empty
 
 
 def _annotation(cls: type[Any], function: Any, parameter: str) -> Any:
@@ -260,7 +258,7 @@ def _reply_type(function: Any) -> Any:
     """Returns the annotated reply or stream item type, or None if it is missing or unresolvable."""
     try:
         hint = annotation(function, "return")
-    except (NameError, TypeError, AttributeError):
+    except NameError, TypeError, AttributeError:
         return None
     return next(iter(typing.get_args(hint)), None) if _streams(function) else hint
 
@@ -270,15 +268,3 @@ def _streams(function: Any) -> bool:
     if inspect.iscoroutinefunction(function):
         return False
     return any(map(inspect.isasyncgenfunction, (function, inspect.unwrap(function))))
-
-
-def annotation(function: Any, name: str) -> Any:
-    """Resolves one annotation of a function. The others are ignored, because they may be
-    unresolvable.
-    """
-    raw_hints = getattr(function, "__annotations__", {})
-    if name not in raw_hints:
-        return None
-    holder = types.SimpleNamespace(__annotations__={name: raw_hints[name]})
-    hints = typing.get_type_hints(holder, inspect.unwrap(function).__globals__, include_extras=True)
-    return hints[name]

@@ -1,7 +1,5 @@
 """Streams to the advertised addresses of the nodes that own actors."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Callable

@@ -7,8 +7,6 @@ unreachable. Wherever this module takes or returns an address, it may be the rou
 `nodesearch`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from .nodesearch import NodeSearch, address_of

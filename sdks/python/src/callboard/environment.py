@@ -1,7 +1,5 @@
 """Reads the CALLBOARD_* environment variables."""
 
-from __future__ import annotations
-
 import os
 import re
 

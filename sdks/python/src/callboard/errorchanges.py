@@ -4,8 +4,6 @@ A class can be absent without a deploy: it may be local, or in a module that onl
 The journal therefore describes only the classes that every process of the same code would find.
 """
 
-from __future__ import annotations
-
 import dis
 import importlib.util
 import inspect
@@ -15,6 +13,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any
 
 from . import loadedclasses
+from .signatures import annotated_names
 
 #: The top-level packages that were imported before a step could change the import path.
 _startup_packages: set[str] = set()
@@ -102,7 +101,7 @@ def _fields(kind: type[Any]) -> set[str]:
         if base.__module__.partition(".")[0] in ("builtins", __package__):
             continue
         members = vars(base)
-        names.update(members.get("__annotations__", ()))
+        names.update(annotated_names(base))
         names.update(name for name, member in members.items() if not callable(member))
         if inspect.isfunction(init := inspect.unwrap(members.get("__init__", object))):
             code = dis.get_instructions(init)

@@ -1,7 +1,5 @@
 """Carries the class and the fields of an error through the journal."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import functools
@@ -19,7 +17,7 @@ from . import (
     positionnames,
     typedvalues,
 )
-from .errorfields import ERROR_CLASS_BYTES_MAX, GROUP, STANDARD_FIELDS, Stored
+from .errorfields import ERROR_CLASS_BYTES_MAX, STANDARD_FIELDS, Stored
 from .errors import ActorError, CallError, Code
 from .protocol.callboard.type.v1 import type_pb2
 
@@ -214,8 +212,8 @@ def _create(kind: Any, plain: CallError, values: dict[str, Any], stored: Stored)
 
 def _allocate(kind: Any, values: dict[str, Any]) -> Any:
     """The constructor's parameters are unknown, so it does not run."""
-    if issubclass(kind, GROUP):
-        return GROUP.__new__(kind, values["message"], values["exceptions"])
+    if issubclass(kind, BaseExceptionGroup):
+        return BaseExceptionGroup.__new__(kind, values["message"], values["exceptions"])
     if hasattr(kind, "from_exception_data"):
         return _validation_error(kind, values)
     return (OSError if issubclass(kind, OSError) else kind).__new__(kind)

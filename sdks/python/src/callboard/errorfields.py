@@ -1,9 +1,6 @@
 """Describes an error for the journal: its classes, text, fields and causes."""
 
-from __future__ import annotations
-
 import base64
-import builtins
 import contextlib
 import inspect
 import re
@@ -17,8 +14,6 @@ ERROR_CLASS_BYTES_MAX = 16 * 1024
 #: How deeply causes and groups can nest.
 DEPTH_MAX = 5
 STANDARD_FIELDS = frozenset({"args", *vars(CallError(Code.UNKNOWN, ""))})
-#: Python 3.10 has no groups.
-GROUP: Any = getattr(builtins, "BaseExceptionGroup", ())
 #: Coroutines give the last two a meaning of their own.
 _SKIPPED = (Exception, CallError, ActorError, StopIteration, StopAsyncIteration)
 #: Matches the names of fields and keys that usually hold credentials.

@@ -4,8 +4,6 @@ Both catch the same object, but expect different values in fields such as `code`
 calls no hook of a class, so the only evidence is whether the handler's function names that class.
 """
 
-from __future__ import annotations
-
 import dis
 import functools
 from collections.abc import Collection

@@ -5,8 +5,6 @@ raised, to reject a call with a stable reason. Both have the fields of
 `callboard.type.v1.CallError`.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Iterable, Mapping
 from datetime import timedelta

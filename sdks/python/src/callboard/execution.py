@@ -1,7 +1,5 @@
 """One call of a workflow function, following docs/workflow-protocol.md."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import copy
@@ -333,7 +331,7 @@ class Execution:
             value = await definition.function(handle, argument)
             result = TurnResult(reply=self.encode(definition.result, value))
             sentlosses.check_result(definition, value, self.warn)
-        except (KeyboardInterrupt, GeneratorExit):
+        except KeyboardInterrupt, GeneratorExit:
             raise
         except BaseException as error:
             await self.check_usable("")

@@ -8,8 +8,6 @@ concurrently. A single task executes all turns of a queue, so a turn that never 
 extra task or event loop iteration.
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import math
@@ -293,7 +291,7 @@ class Executor:
                     else self._in_thread(method, arguments, running)
                 )
                 if running.cancelling and running.task is not None:
-                    _uncancel(running.task)  # the action finished in spite of the cancellation
+                    running.task.uncancel()  # the action finished in spite of the cancellation
             if running.writers is not None:
                 await running.writers.close()
             if running.cancel_seen:
@@ -320,7 +318,7 @@ class Executor:
             else:
                 turnlog.uncaught(running, error)
                 turnframes.fail(running, turnresults.uncaught(error), error)
-        except (KeyboardInterrupt, GeneratorExit):
+        except KeyboardInterrupt, GeneratorExit:
             raise  # these must stop the process
         except BaseException as error:  # sys.exit and pytest.fail fail only the action
             cell.discard()
@@ -342,7 +340,7 @@ class Executor:
     ) -> None:
         """Handles a CancelledError, whether the host requested it or the action raised it."""
         if running.task is not None and running.cancelling:
-            _uncancel(running.task)
+            running.task.uncancel()  # The queue's task also runs the next turn.
         elif self._closed and isinstance(error, asyncio.CancelledError):
             raise error
         if running.timed_out:
@@ -389,12 +387,3 @@ class Executor:
                     earliest = min(earliest, running.deadline)
         if earliest < NEVER:
             self._watch(earliest)
-
-
-def _uncancel(task: asyncio.Task[None]) -> None:
-    """Clears a turn's cancellation from the queue's task, so that the task can run the next turn.
-    Does nothing before Python 3.11.
-    """
-    uncancel = getattr(task, "uncancel", None)
-    if uncancel is not None:
-        uncancel()

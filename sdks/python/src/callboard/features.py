@@ -2,8 +2,6 @@
 fields, so the host raises an error instead.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from google.protobuf import descriptor_pool

@@ -1,7 +1,5 @@
 """Names the waits of a workflow function that are not operations, with their place in the code."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys
@@ -101,8 +99,7 @@ def _describe(frames: list[FrameType], construct: str) -> str:
         if module == "asyncio.timeouts":
             construct = "asyncio.timeout"
         elif module not in ("callboard.execution", "callboard.racebranches"):
-            name = getattr(frame.f_code, "co_qualname", frame.f_code.co_name)
-            construct = f"{module.partition('.')[0]}.{name}"
+            construct = f"{module.partition('.')[0]}.{frame.f_code.co_qualname}"
     return construct
 
 

@@ -1,11 +1,10 @@
 """Resolves the type variables in the fields of generic dataclasses."""
 
-from __future__ import annotations
-
 import dataclasses
-import inspect
 import typing
 from typing import Any, TypeVar
+
+from .signatures import annotated_names
 
 
 def field_types(kind: Any) -> dict[str, Any]:
@@ -17,7 +16,7 @@ def field_types(kind: Any) -> dict[str, Any]:
     arguments = _arguments(kind)
     # Resolve each field with the type arguments of the class that declares it. One variable can
     # differ between classes: in `class Shelf(Page[list[T]])`, Page's T is a list of Shelf's T.
-    owners = {name: one for one in reversed(cls.__mro__) for name in inspect.get_annotations(one)}
+    owners = {name: one for one in reversed(cls.__mro__) for name in annotated_names(one)}
     return {
         name: _substituted(hint, arguments.get(owners.get(name), {}))
         for name, hint in hints.items()

@@ -1,7 +1,5 @@
 """The health of a host."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 

@@ -2,8 +2,6 @@
 shuts down gracefully.
 """
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import functools
@@ -14,7 +12,7 @@ import time
 from collections.abc import Callable, Coroutine, Iterable, Mapping
 from contextlib import nullcontext
 from types import TracebackType
-from typing import Any, Literal, NoReturn, TypeVar, Union
+from typing import Any, Literal, NoReturn, TypeVar
 from uuid import uuid4
 
 import grpc
@@ -44,7 +42,7 @@ from .workflowdef import WorkflowDef
 LOG = logs.logger("callboard.host")
 T = TypeVar("T")
 #: An actor class, a workflow or a stream type.
-Servable = Union[type[Actor[Any, Any]], WorkflowDef[Any, Any], StreamType]
+Servable = type[Actor[Any, Any]] | WorkflowDef[Any, Any] | StreamType
 #: The most credits that a node accepts.
 _CONCURRENCY_MAX = 65_536
 #: One week.

@@ -1,7 +1,5 @@
 """Actor ids, fencing tokens and request ids."""
 
-from __future__ import annotations
-
 import os
 import time
 from dataclasses import dataclass

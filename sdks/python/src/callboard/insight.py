@@ -4,8 +4,6 @@ The node that receives a query collects the results from all other nodes. `silen
 nodes that did not respond, whose data is missing from the result.
 """
 
-from __future__ import annotations
-
 import abc
 from dataclasses import dataclass
 from datetime import datetime, timedelta

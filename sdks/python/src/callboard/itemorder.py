@@ -4,8 +4,6 @@ Decoding runs validators and `__post_init__` again. Code such as `list(set(items
 another order in each process.
 """
 
-from __future__ import annotations
-
 import functools
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterator

@@ -1,11 +1,8 @@
 """JSON converters for containers: lists, sets, tuples, maps and unions."""
 
-from __future__ import annotations
-
 import typing
 from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence, Set
-from types import UnionType
 from typing import Any, Literal, Union
 
 from . import jsontext
@@ -25,7 +22,7 @@ def build(kind: Any, converter_for: Resolver) -> Converter | None:
     args = typing.get_args(kind)
     if origin is None:
         return _bare(converter_for, kind)
-    if origin in (Union, UnionType):
+    if origin is Union:
         return _union(converter_for, args)
     if origin is typing.Annotated or getattr(origin, "_name", None) in _EXTRA:
         return converter_for(args[0])
@@ -46,7 +43,7 @@ def _bare(converter_for: Resolver, kind: Any) -> Converter | None:
     """Returns the converter for a container type without type arguments."""
     if not isinstance(kind, type):
         return None
-    if hasattr(kind, "__total__") and hasattr(kind, "__annotations__"):
+    if hasattr(kind, "__total__") and issubclass(kind, dict):
         return _typed_dict(converter_for, kind)
     if issubclass(kind, tuple) and hasattr(kind, "_fields"):
         hints = typing.get_type_hints(kind, include_extras=True)
@@ -172,7 +169,7 @@ def empty(converter_for: Resolver, kind: Any) -> Callable[[], Any] | None:
     origin = typing.get_origin(kind) or kind
     if origin is defaultdict:
         return lambda: converter_for(kind).read({})
-    if origin in (Union, UnionType):
+    if origin is Union:
         return (lambda: None) if type(None) in typing.get_args(kind) else None
     if origin in (int, float, str, bool, list, dict, set):
         return typing.cast("Callable[[], Any]", origin)
@@ -320,7 +317,7 @@ def _count_missing(before: Any, after: Any) -> int:
 def _each(do: Callable[[Any], Any], items: Iterable[Any]) -> list[Any]:
     try:
         return [do(one) for one in items]
-    except (PayloadError, UnfitError):  # repeat to find the failing index
+    except PayloadError, UnfitError:  # repeat to find the failing index
         return [_within(f"[{at}]", do, one) for at, one in enumerate(items)]
 
 
@@ -329,7 +326,7 @@ def _pairs(
 ) -> dict[Any, Any]:
     try:
         return {key(name): do(item) for name, item in items.items()}
-    except (PayloadError, UnfitError):
+    except PayloadError, UnfitError:
         return {
             _within(member(name), key, name): _within(member(name), do, item)
             for name, item in items.items()

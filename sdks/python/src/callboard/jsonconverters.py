@@ -3,8 +3,6 @@
 `jsonvalue.converter_for` selects the converter for a type. sdks/JSON.md specifies the encodings.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import dataclasses

@@ -1,7 +1,5 @@
 """JSON converters for records: dataclasses and Pydantic models."""
 
-from __future__ import annotations
-
 import dataclasses
 import enum
 import functools

@@ -4,8 +4,6 @@ The schemas must match the SDK's own JSON encoding, so no library can generate t
 encoding is unknown gets the schema `{}`.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import enum
 import json
@@ -15,7 +13,6 @@ from collections import Counter, deque
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence, Set
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
-from types import UnionType
 from typing import Any, Literal, Union
 from uuid import UUID
 
@@ -104,7 +101,7 @@ class _Document:
         origin, args = typing.get_origin(kind), typing.get_args(kind)
         if origin is typing.Annotated or getattr(origin, "_name", None) in _WRAPPERS:
             return self._of(args[0])
-        if origin in (Union, UnionType):
+        if origin is Union:
             options = [self._of(one) for one in args]
             return {"anyOf": options} if all(options) else {}
         if origin is Literal:

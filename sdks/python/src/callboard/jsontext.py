@@ -4,8 +4,6 @@ An integer of any length becomes an `int`. A number that a `float` cannot repres
 decimal from Java, becomes a `JsonNumber`, which is serialized with all of its digits.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import enum
 import json
@@ -243,7 +241,7 @@ def _reusable_encoder() -> Callable[[Any, int], Iterable[str]]:
             skipkeys=False,
             allow_nan=False,
         )
-    except (AttributeError, TypeError):  # it is not a public interface
+    except AttributeError, TypeError:  # it is not a public interface
         return lambda plain, _: (_ENCODER.encode(plain),)
     return encoder
 

@@ -1,11 +1,8 @@
 """Formats and parses times and durations as ISO 8601, compatibly with the other SDKs."""
 
-from __future__ import annotations
-
 import re
-from datetime import datetime, time, timedelta, timezone
+from datetime import UTC, datetime, time, timedelta, timezone
 
-_FRACTION = re.compile(r"\.(\d+)")
 _BEYOND_MICROSECONDS = re.compile(r"\.\d{6}(\d*[1-9])")
 _DURATION = re.compile(
     r"([+-])?P(?:([+-]?\d+)W)?(?:([+-]?\d+)D)?"
@@ -44,7 +41,7 @@ def _timespec(value: datetime) -> str:
 
 def parse_datetime(text: str) -> datetime:
     """Parses a datetime. Digits beyond microseconds are kept only if it has a time zone."""
-    value = datetime.fromisoformat(_micros(text))
+    value = datetime.fromisoformat(text)
     extra = _BEYOND_MICROSECONDS.search(text)
     offset = value.utcoffset()
     if extra is None or offset is None:
@@ -63,18 +60,12 @@ def same_instant(one: object, other: object) -> bool:
         return False
     if one.utcoffset() is None or other.utcoffset() is None:
         return False
-    return one.astimezone(timezone.utc) == other.astimezone(timezone.utc)
+    return one.astimezone(UTC) == other.astimezone(UTC)
 
 
 def parse_time(text: str) -> time:
     """Parses a time of day. Digits beyond microseconds are dropped."""
-    return time.fromisoformat(_micros(text))
-
-
-def _micros(text: str) -> str:
-    # Python before 3.11 does not accept Z, and accepts only 3 or 6 fraction digits.
-    text = text[:-1] + "+00:00" if text.endswith("Z") else text
-    return _FRACTION.sub(lambda found: "." + found[1][:6].ljust(6, "0"), text)
+    return time.fromisoformat(text)
 
 
 def format_duration(value: timedelta) -> str:

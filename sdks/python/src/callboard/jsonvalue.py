@@ -5,8 +5,6 @@ according to their runtime type instead, because the sender may not know the typ
 declares.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import enum
 import functools

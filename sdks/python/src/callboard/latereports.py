@@ -2,8 +2,6 @@
 thread. Without these reports, a step's undo could run before the step's effect.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The streams of live queries and followed logs, which subscribe again after a failure."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Callable
 
@@ -41,7 +39,7 @@ class LiveStreams:
 
     async def read(
         self, request: Callable[[], InvokeRequest], timeout: float
-    ) -> AsyncGenerator[Payload, None]:
+    ) -> AsyncGenerator[Payload]:
         """Yields messages until an error that is not retryable. `request` is called for each
         attempt. Only the first message must arrive within `timeout`, to reveal a wrong address.
         """

@@ -1,12 +1,10 @@
 """Live traces of completed turns."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from . import jsontext
@@ -18,7 +16,7 @@ from .protocol.callboard.type.v1 import type_pb2
 from .retries import retried
 from .transport import ServerStream, connection_lost
 
-EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
+EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 @dataclass(frozen=True, slots=True)
@@ -141,7 +139,7 @@ class Trace:
         try:
             if await asyncio.wait_for(self._read(stream), remaining):
                 return stream
-        except asyncio.TimeoutError:
+        except TimeoutError:
             pass
         except BaseException:
             stream.cancel()

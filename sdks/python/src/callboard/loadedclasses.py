@@ -1,7 +1,5 @@
 """Finds a class by the name that a journal has stored. It never imports a module."""
 
-from __future__ import annotations
-
 import sys
 import traceback
 from typing import Any

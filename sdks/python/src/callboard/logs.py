@@ -4,8 +4,6 @@ Actor keys, action names and error messages come from callers. Without escaping,
 forge log lines or send escape sequences to the reader's terminal.
 """
 
-from __future__ import annotations
-
 import logging
 import re
 import traceback

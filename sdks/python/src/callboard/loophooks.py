@@ -4,8 +4,6 @@ A separate loop for each execution could not share locks and clients with the re
 Only a host with workflows installs these hooks.
 """
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import sys

@@ -4,8 +4,6 @@ A node disconnects an unresponsive host and reruns its turns on another host. Th
 blocks that host too.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

@@ -4,16 +4,14 @@ Such a wait cannot be paused: the function may call `done()` at any time, and ne
 once. The wait therefore takes its signal, and the run gets a warning if nothing reads it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Generator, Iterable
 from typing import Any
 
 from .stablesets import NumberedTask
 
-#: The owners of the callback of `as_completed`, before and since Python 3.13.
-_AS_COMPLETED = ("as_completed.", "_AsCompletedIterator.")
+#: The owner of the callback of `as_completed`.
+_AS_COMPLETED = "_AsCompletedIterator."
 
 
 class BranchTask(NumberedTask):
@@ -21,7 +19,6 @@ class BranchTask(NumberedTask):
 
     #: Identifies the race that the task has lost, until the function reads the task again.
     lost_race: object = None
-    creator: BranchTask | None = None
     #: True if the function has deliberately left an operation's error to `as_completed`.
     is_collected = False
     #: True once the node has stopped one of the task's operations.
@@ -29,6 +26,11 @@ class BranchTask(NumberedTask):
     has_postponed_cancel = False
     _is_read = False
     _is_read_by_function = False
+
+    def __init__(self, number: int, work: Any, **options: Any) -> None:
+        # With `eager_start`, the task already runs inside the constructor of its base class.
+        self.creator: BranchTask | None = current_branch()
+        super().__init__(number, work, **options)
 
     def __await__(self) -> Generator[Any, None, Any]:
         self.lost_race = None

@@ -4,8 +4,6 @@ The functions of `datetime` cannot be replaced, so a profile function watches th
 the function several times slower, and therefore watches only a sample of the executions.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import random

@@ -5,8 +5,6 @@ A *route* identifies a connection. It is an address, or `ADDRESS#NUMBER` for a *
 additional connection that is tried only once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 #: The time between ticks is random, so that hosts do not all probe at the same moment.

@@ -5,8 +5,6 @@ with new instances.
 count. Attaching unknown fields to the wrong object would be worse than losing them.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections import Counter
 from dataclasses import dataclass, field

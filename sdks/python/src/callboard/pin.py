@@ -1,7 +1,5 @@
 """Keeps the ordered calls to one actor on one stream. On two, they could overtake each other."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable
 from dataclasses import dataclass
 from typing import Protocol

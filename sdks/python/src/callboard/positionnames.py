@@ -4,8 +4,6 @@ JSON has only the number of an enum's member, and only the order of a named tupl
 therefore also keeps hashes of those names, in a parameter of its content type.
 """
 
-from __future__ import annotations
-
 import enum
 import itertools
 import operator

@@ -4,8 +4,6 @@ Protobuf parsers skip or truncate values that do not fit their field, without an
 that was written with another schema would then be read, and stored again, with wrong values.
 """
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Iterable
 from typing import Any

@@ -1,7 +1,5 @@
 """Pydantic's JSON Schemas, loosened to match how this SDK reads and writes models."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pydantic_core

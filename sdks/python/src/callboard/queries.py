@@ -1,12 +1,10 @@
 """Builds the calls that run queries. The node parses and validates the queries."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import AsyncGenerator, Mapping
 from dataclasses import dataclass
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any, TypedDict, Union, cast
+from typing import Any, TypedDict, TypeVar, cast
 
 from . import jsonvalue
 from .declarations import QueryDef
@@ -14,18 +12,11 @@ from .definition import ActionDef, ActorDef, RepM, ReqM, proto_action
 from .queryrows import Page, Reader, read_page, row_reader
 from .ref import Caller, CallOptions, json_action
 
-if TYPE_CHECKING:
-    from typing_extensions import TypeVar
-
-    #: The type of a row or log entry. Before Python 3.13, only type checkers support the default.
-    Value = TypeVar("Value", default=Any)
-else:
-    from typing import TypeVar
-
-    Value = TypeVar("Value")
+#: The type of a row or log entry.
+Value = TypeVar("Value", default=Any)
 
 #: An actor type: its class, its definition or its name.
-ActorType = Union[type[Any], ActorDef[Any], str]
+ActorType = type[Any] | ActorDef[Any] | str
 
 _PAGING = {"cursor": "cursor", "page_size": "pageSize", "list_size": "listSize"}
 _AD_HOC = {**_PAGING, "allow_scan": "allowScan", "scan_budget": "scanBudget"}
@@ -113,7 +104,7 @@ class Query:
         reply = await caller.invoke(target, self.action, argument, self.options)
         return read_page(reply, self.read_row)
 
-    async def rows(self, caller: Caller) -> AsyncGenerator[Any, None]:
+    async def rows(self, caller: Caller) -> AsyncGenerator[Any]:
         """Yields the rows of all pages. Only the cursor shows the end: a page can be empty."""
         cursor = None
         while True:

@@ -1,7 +1,5 @@
 """The pages and rows that queries return, and their decoding."""
 
-from __future__ import annotations
-
 import functools
 import re
 import typing

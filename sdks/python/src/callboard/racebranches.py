@@ -4,8 +4,6 @@ The loser's task is not cancelled, because that would also cancel its shielded o
 tasks that it shares with other branches.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextvars import ContextVar

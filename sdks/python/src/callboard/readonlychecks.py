@@ -1,7 +1,5 @@
 """Detects state changes by read-only actions, which are never stored."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from google.protobuf import json_format

@@ -4,8 +4,6 @@ through a closure.
 The step cannot get a copy, because the object may be a client or a service.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses
@@ -233,7 +231,7 @@ def _cell_state(cell: CellType, shared: set[int]) -> list[object]:
 
 
 def _are_same(one: list[object], other: list[object]) -> bool:
-    return len(one) == len(other) and all(map(_is_same, one, other))
+    return len(one) == len(other) and all(map(_is_same, one, other, strict=True))
 
 
 def _is_same(one: object, other: object) -> bool:

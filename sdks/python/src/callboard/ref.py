@@ -1,7 +1,5 @@
 """Actor references and call objects. Generated typed references build on these classes."""
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 import warnings
@@ -10,12 +8,12 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from types import TracebackType
 from typing import (
-    TYPE_CHECKING,
     Any,
     Generic,
     Protocol,
     TypedDict,
     TypeVar,
+    Unpack,
     cast,
     runtime_checkable,
 )
@@ -24,9 +22,6 @@ from .codec import JsonCodec
 from .definition import ActionDef
 from .ids import ActorId, uuid7
 from .protocol.callboard.type.v1.type_pb2 import Payload
-
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
 
 T = TypeVar("T")
 Req = TypeVar("Req")
@@ -159,7 +154,7 @@ class StreamReader(Protocol):
         action: ActionDef[Req, Rep],
         argument: Req | None,
         options: CallOptions,
-    ) -> AsyncGenerator[Rep, None]:
+    ) -> AsyncGenerator[Rep]:
         """Runs an action and yields its messages. Raises `CallError`."""
 
 
@@ -271,7 +266,7 @@ class StreamingCall(Call[Any], Generic[Rep_co]):
             f"{self.action.name} is a streaming action: read it with async for, not with await"
         )
 
-    def _open(self) -> AsyncGenerator[Rep_co, None]:
+    def _open(self) -> AsyncGenerator[Rep_co]:
         used, self._used = self._used, True
         if used:
             raise RuntimeError("this call was already read or passed to ctx.tell; create a new one")

@@ -1,7 +1,5 @@
 """Retries a client's call with the same request id until its timeout."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Awaitable, Callable, Sequence

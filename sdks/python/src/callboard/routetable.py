@@ -1,7 +1,5 @@
 """The routing table, which maps actors to the nodes that own them. It does no I/O."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Descriptions of gRPC methods, used by generated code."""
 
-from __future__ import annotations
-
 from typing import Any, Generic, TypeVar
 
 from google.protobuf.message import Message

@@ -4,8 +4,6 @@ The messages are declared here in a private package, so that they cannot clash w
 googleapis-common-protos in the same process. Their wire format is the same.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

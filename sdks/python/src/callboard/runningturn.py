@@ -1,7 +1,5 @@
 """The runtime state of a turn that is executing."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import threading

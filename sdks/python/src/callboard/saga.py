@@ -3,14 +3,12 @@
 sdks/SAGA.md describes their behavior and guarantees, which are the same in every SDK.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import inspect
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar, Union
+from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar
 
 from .callids import CallIds, is_crash
 from .errors import ActorError, CallError, Code, Retry, UnfitError
@@ -27,7 +25,7 @@ D = TypeVar("D")
 
 Status = Literal["running", "done", "compensating", "compensated", "failed"]
 #: The function of a step. It modifies the saga's data in place, or returns new data.
-Do = Callable[["Context[S]", D], Union[D, Awaitable[Union[D, None]], None]]
+Do = Callable[["Context[S]", D], D | Awaitable[D | None] | None]
 
 #: The statuses in which a saga continues automatically.
 _IN_PROGRESS = ("running", "compensating")

@@ -1,7 +1,5 @@
 """Manages schedules, which call actions at given times or intervals."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import dataclass

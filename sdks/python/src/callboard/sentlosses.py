@@ -2,8 +2,6 @@
 start a run and read its result, so these are plain JSON, without the details of a step's result.
 """
 
-from __future__ import annotations
-
 import functools
 import inspect
 import sys
@@ -109,6 +107,6 @@ def _reads_unset(module: str) -> bool:
     """Most models have unset fields, and most code cannot tell them from their defaults."""
     try:
         source = inspect.getsource(sys.modules[module])
-    except (KeyError, OSError, TypeError):
+    except KeyError, OSError, TypeError:
         return False
     return "exclude_unset" in source or "model_fields_set" in source

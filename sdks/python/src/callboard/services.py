@@ -1,7 +1,5 @@
 """A plain gRPC client for any service, using the methods in generated `_rpc` modules."""
 
-from __future__ import annotations
-
 import string
 from collections.abc import AsyncGenerator, Iterable, Iterator, Mapping
 from contextlib import contextmanager
@@ -88,7 +86,7 @@ class ServiceClient:
         key: str | None = None,
         timeout: float | None = None,
         metadata: Mapping[str, str] | None = None,
-    ) -> AsyncGenerator[Rep, None]:
+    ) -> AsyncGenerator[Rep]:
         """Calls a server-streaming method. Like `call`, but has no default timeout. Closing the
         generator cancels the call.
         """

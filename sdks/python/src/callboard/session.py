@@ -1,7 +1,5 @@
 """A host's session with one node: the handshake, incoming frames and batched outgoing frames."""
 
-from __future__ import annotations
-
 import asyncio
 import platform
 from collections.abc import Mapping
@@ -176,7 +174,7 @@ class Session:
                     self._handle_frame(frame)
         except grpc.aio.AioRpcError as error:
             raise _ended(error) from error
-        except asyncio.TimeoutError as error:
+        except TimeoutError as error:
             raise SessionEnded(f"no handshake within {HANDSHAKE_SECONDS:.0f} s") from error
         except asyncio.InvalidStateError as error:  # a write raced with the end of the stream
             raise SessionEnded(str(error)) from error

@@ -1,7 +1,5 @@
 """The settings of actor types and of their actions."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The side effects of a turn: tells, broadcasts, timers, log entries, pipes and forwards."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any, Generic, TypeVar

@@ -1,7 +1,5 @@
 """Handles SIGTERM and SIGINT without displacing existing handlers."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import os

@@ -2,8 +2,6 @@
 node accepts no more warnings, so the source must show it in advance.
 """
 
-from __future__ import annotations
-
 import ast
 import functools
 import inspect
@@ -45,7 +43,7 @@ def _callers() -> Iterator[FrameType]:
 def _enclosing_blocks(file: str, line: int) -> tuple[ast.Try | ast.AsyncWith, ...]:
     try:
         tree = ast.parse("".join(linecache.getlines(file)))
-    except (SyntaxError, ValueError):  # The file has changed since it was imported.
+    except SyntaxError, ValueError:  # The file has changed since it was imported.
         return ()
     blocks: list[ast.Try | ast.AsyncWith] = []
     # The walk visits outer nodes first.

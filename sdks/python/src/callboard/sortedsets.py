@@ -1,7 +1,5 @@
 """Gives the sets that a workflow function receives the same order in every process."""
 
-from __future__ import annotations
-
 import dataclasses
 import enum
 from collections import deque

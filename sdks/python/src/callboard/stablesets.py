@@ -3,8 +3,6 @@
 The order of a set follows the hashes of its items, which by default are memory addresses.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection, Iterable
 from typing import Any

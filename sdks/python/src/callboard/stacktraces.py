@@ -1,7 +1,5 @@
 """Formats stack traces to send to the node."""
 
-from __future__ import annotations
-
 import re
 import traceback
 

@@ -1,7 +1,5 @@
 """Remembers the states that a host has just written, so that it need not decode them again."""
 
-from __future__ import annotations
-
 import dataclasses
 import enum
 import types
@@ -15,7 +13,7 @@ from .jsonconverters import SCALARS, is_registered
 CACHED_STATES_MAX = 4096
 CACHED_BYTES_MAX = 1024 * 1024
 
-_CONTAINERS = (list, dict, set, frozenset, tuple, typing.Union, types.UnionType)
+_CONTAINERS = (list, dict, set, frozenset, tuple, typing.Union)
 
 
 class StateCache:

@@ -1,7 +1,5 @@
 """Holds an actor's state: decodes it for actions, and encodes and verifies their changes."""
 
-from __future__ import annotations
-
 from typing import Any, Generic, TypeVar
 
 from .codec import JSON

@@ -1,7 +1,5 @@
 """Encodes and decodes stored states, with versioning, migrations and round-trip checks."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Stores the result of a workflow's step, and reads the values of all operations."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable
 from typing import Any, TypeVar

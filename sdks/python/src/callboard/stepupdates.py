@@ -1,7 +1,5 @@
 """Sends the updates of attempts over any of the host's sessions."""
 
-from __future__ import annotations
-
 import asyncio
 
 from .errors import CallError, Code, Retry

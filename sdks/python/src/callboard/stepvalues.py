@@ -1,7 +1,5 @@
 """Encodes the results, checkpoints and arguments of steps."""
 
-from __future__ import annotations
-
 import hashlib
 from collections import OrderedDict
 from collections.abc import Iterable
@@ -59,7 +57,7 @@ class StepCodec:
             if not _has_types(value) and (self._is_declared or not _has_ordered_dict(value)):
                 return self._with_details(value, payload) if details else payload
             plain, types = typedvalues.split(value)
-        except (TypeError, NameError):  # the latter for an annotation that cannot be resolved
+        except TypeError, NameError:  # the latter for an annotation that cannot be resolved
             plain, types = typedvalues.split(value)
             if self._is_declared and (types is None or self._codec.content_type != JSON):
                 raise

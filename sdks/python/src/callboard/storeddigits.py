@@ -3,8 +3,6 @@
 Python's time types end at microseconds, but a host in another language may have stored more digits.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """The stream writers of a turn or a step, and the nested calls that carry their values."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import hashlib

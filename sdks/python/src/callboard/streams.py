@@ -1,20 +1,15 @@
 """Stream types, and the reference through which a client reads or stops a resumable stream."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Mapping
 from contextlib import aclosing
 from dataclasses import dataclass, field
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any, Literal
+from typing import Any, Literal, Unpack
 
 from .protocol.callboard.type.v1.type_pb2 import ActorTypeDefinition, StreamDefinition
 from .queries import ReadOptions, json_query, split_options
 from .ref import ActorRef, Call, Caller, CallOptions, StreamReader, json_action
 from .times import millis
-
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
 
 StreamStatus = Literal["absent", "open", "ended", "failed", "stopped", "expired"]
 
@@ -119,7 +114,7 @@ class StreamRef(ActorRef):
 
     async def follow(
         self, *, after: int = 0, **options: Unpack[ReadOptions]
-    ) -> AsyncGenerator[StreamPage, None]:
+    ) -> AsyncGenerator[StreamPage]:
         """Yields the pages after a position, until the stream has ended. Continues from the last
         position after a lost connection. `timeout` applies only to the first page.
         """
@@ -136,7 +131,7 @@ class StreamRef(ActorRef):
                 if page.done:
                     return
 
-    async def watch(self, **options: Unpack[ReadOptions]) -> AsyncGenerator[StreamContent, None]:
+    async def watch(self, **options: Unpack[ReadOptions]) -> AsyncGenerator[StreamContent]:
         """Like `follow`, but yields the whole content: one object, which each page updates."""
         content = StreamContent()
         async with aclosing(self.follow(**options)) as pages:

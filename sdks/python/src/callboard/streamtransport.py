@@ -4,8 +4,6 @@ The *primary stream* goes to a configured address, takes any call, and receives 
 streams* go to the nodes that own the called actors.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass

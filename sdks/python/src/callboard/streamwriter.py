@@ -1,7 +1,5 @@
 """Writes one part of a resumable stream, following docs/stream-protocol.md."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import uuid

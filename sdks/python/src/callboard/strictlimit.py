@@ -1,7 +1,5 @@
 """Enforces a host's concurrency limit across the sessions whose Welcome has `strict_limit`."""
 
-from __future__ import annotations
-
 from .turntracker import TurnTracker
 
 

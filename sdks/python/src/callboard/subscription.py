@@ -1,11 +1,9 @@
 """Channel subscriptions for clients."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from types import TracebackType
 from typing import Any
 
@@ -180,5 +178,5 @@ def _message(message: ChannelMessage) -> Message:
         source=ActorId(source.type, source.key or source.type, source.system or "default")
         if message.HasField("source")
         else None,
-        published_at=datetime.fromtimestamp(message.published_at_ms / 1000, timezone.utc),
+        published_at=datetime.fromtimestamp(message.published_at_ms / 1000, UTC),
     )

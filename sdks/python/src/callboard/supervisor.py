@@ -1,7 +1,5 @@
 """Supervises the worker processes of a host: starts, restarts and drains them."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -4,8 +4,6 @@ This module checks `sys.modules`, and never imports OpenTelemetry unless the app
 imported it.
 """
 
-from __future__ import annotations
-
 import functools
 import sys
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """The thread pool for plain (not async) actions."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import contextvars

@@ -2,8 +2,6 @@
 stack trace of an error points to that line.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

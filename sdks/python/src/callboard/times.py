@@ -1,8 +1,6 @@
 """Converts times and durations to and from the protocol's milliseconds, where 0 means none."""
 
-from __future__ import annotations
-
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 
 
 def to_millis(time: datetime | None) -> int:
@@ -21,9 +19,9 @@ def from_millis(millis: int) -> datetime | None:
     if not millis:
         return None
     try:
-        return datetime.fromtimestamp(millis / 1000, timezone.utc)
-    except (ValueError, OverflowError, OSError):  # beyond the year 9999
-        return datetime.max.replace(tzinfo=timezone.utc)
+        return datetime.fromtimestamp(millis / 1000, UTC)
+    except ValueError, OverflowError, OSError:  # beyond the year 9999
+        return datetime.max.replace(tzinfo=UTC)
 
 
 def from_span(millis: int) -> timedelta:

@@ -1,10 +1,7 @@
 """The handle that a workflow function receives, which records the operations that it creates."""
 
-from __future__ import annotations
-
 import functools
 import inspect
-from types import MethodType
 from typing import Any
 
 from .workflows import Workflow
@@ -18,9 +15,6 @@ class TrackedWorkflow(Workflow):
 
 class _TrackedMethod(functools.partial[Any]):
     """Unlike a plain wrapper, a partial of an async function counts as an async function."""
-
-    def __get__(self, handle: Workflow | None, owner: object = None) -> Any:
-        return self if handle is None else MethodType(self, handle)
 
     def __call__(self, /, *arguments: Any, **options: Any) -> Any:
         operation = self.func(*arguments, **options)

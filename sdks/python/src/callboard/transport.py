@@ -3,8 +3,6 @@
 Any node accepts any call. A client uses one node until it fails, and then moves to the next.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import re

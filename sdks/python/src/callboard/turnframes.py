@@ -1,7 +1,5 @@
 """Sends the result of a turn: its reply and changes, its error, or its cancellation."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from . import features, turnlog, turnresults

@@ -1,7 +1,5 @@
 """Logs failed turns. For a one-way call, there is no caller to see the error."""
 
-from __future__ import annotations
-
 import logging
 
 from . import features, logs

@@ -3,8 +3,6 @@
 The implementations import `runningturn`, so that module depends on these protocols instead.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Any, Protocol

@@ -1,7 +1,5 @@
 """Decodes a turn's argument, encodes its output, and builds the errors that a host reports."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from . import logs

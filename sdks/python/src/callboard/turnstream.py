@@ -1,7 +1,5 @@
 """Sends the messages of a streaming action, with flow control."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import time

@@ -1,7 +1,5 @@
 """Tracks the queued, running and recently completed turns of one session."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import deque

@@ -4,12 +4,9 @@ Decoding keeps such fields in the dict, so they can only be found by comparing t
 declared type.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import typing
 from collections.abc import Iterator
-from types import UnionType
 from typing import Any, Union
 
 
@@ -19,7 +16,7 @@ def undeclared(kind: Any, stored: Any) -> Iterator[str]:
         return
     origin = typing.get_origin(kind)
     args = [one for one in typing.get_args(kind) if one not in (type(None), Ellipsis)]
-    if origin in (Union, UnionType):
+    if origin is Union:
         # Of the union's types, choose the one that leaves the fewest fields undeclared.
         yield from min((list(undeclared(one, stored)) for one in args), key=len)
     elif args and not isinstance(origin, type):  # NotRequired, and the like

@@ -6,8 +6,6 @@ applies to all items. A model with `valuedetails` has `[CLASS, None, DETAILS]`.
 Journals store descriptions, so their form must not change.
 """
 
-from __future__ import annotations
-
 import base64
 import dataclasses
 import enum

@@ -1,7 +1,5 @@
 """Notices an operation that lacks its `await`. It never starts, so the node cannot report it."""
 
-from __future__ import annotations
-
 import inspect
 import weakref
 from types import CoroutineType

@@ -4,11 +4,8 @@ JSON has no class names. If `Book` and `Dvd` have the same fields, a `Dvd` that 
 `Book | Dvd` is decoded as a `Book`.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import typing
-from types import UnionType
 from typing import Any, Literal, Union
 
 from .containerchecks import parts
@@ -28,7 +25,7 @@ def records_in_unions(kind: Any) -> frozenset[type[Any]]:
             return
         seen.append((hint, in_union))
         origin, args = typing.get_origin(hint), typing.get_args(hint)
-        if origin in (Union, UnionType):
+        if origin is Union:
             in_union = in_union or sum(one is not type(None) for one in args) > 1
         if in_union and _is_record(origin or hint):
             records.add(origin or hint)

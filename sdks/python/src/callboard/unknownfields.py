@@ -8,8 +8,6 @@ unknown fields. If it is unclear which object was copied, the fields are dropped
 The nanoseconds of stored times follow their objects in the same way.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterator, Mapping, Set
 from typing import Any

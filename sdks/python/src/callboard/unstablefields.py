@@ -1,18 +1,16 @@
 """Finds the fields whose values do not survive the journal."""
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 from collections.abc import Callable, Iterable, Iterator
 from datetime import date
 from itertools import islice
-from types import UnionType
 from typing import Any, NamedTuple, Union, get_args, get_origin
 from uuid import UUID
 
 from . import jsontext
 from .clockreads import reads_clock
+from .signatures import annotated_names
 from .unknownfields import aliases_of
 from .valuedetails import COMPARED_TYPES, PLAIN_TYPES, is_model, parts_of
 
@@ -117,9 +115,10 @@ def find_undeclared(kind: Any, value: Any, counts_removed: bool = False) -> Iter
     """
     if isinstance(value, dict) and hasattr(kind, "__optional_keys__"):
         if counts_removed or (kind.__optional_keys__ | kind.__required_keys__) - value.keys():
-            yield from (key for key in value if key not in kind.__annotations__)
+            declared = annotated_names(kind)
+            yield from (key for key in value if key not in declared)
     elif arguments := get_args(kind):
-        is_union = get_origin(kind) in (Union, UnionType)
+        is_union = get_origin(kind) is Union
         for part in [value] if is_union else islice(parts_of(value).values(), _ITEMS_MAX):
             for argument in arguments:
                 yield from find_undeclared(argument, part, counts_removed)
@@ -193,5 +192,5 @@ def differs(record: object, other: object, name: str) -> bool:
         return False
     try:
         return bool(value != getattr(other, name, None))
-    except (TypeError, ValueError):  # An array compares item by item.
+    except TypeError, ValueError:  # An array compares item by item.
         return False

@@ -5,8 +5,6 @@ Pydantic encodes any value in such a field but decodes it as plain JSON, so a tu
 list and an enum into a number.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 import typing

@@ -4,8 +4,6 @@ Details are a tree, which journals store. A node has `value`, which replaces the
 `unset`, the fields that a model was not given, and `parts`, the nodes of its fields or items.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 from collections import deque
@@ -50,7 +48,7 @@ def find(
     if is_lost or (in_model and _has_changed(value, decoded)):
         try:
             plain, types = split(value)
-        except (UnfitError, PayloadError):  # Only the enclosing model can encode this part.
+        except UnfitError, PayloadError:  # Only the enclosing model can encode this part.
             return {}
         # A serializer may hide a secret on purpose.
         return {"value": [plain, types]} if is_lost or jsontext.text(plain) in text else {}
@@ -133,7 +131,7 @@ def _has_hook(schema: Any, owner: type) -> bool:
 def _whole(items: Any, split: Callable[[Any], Any], text: bytes) -> Details:
     try:
         plain, types = split(items)
-    except (UnfitError, PayloadError):
+    except UnfitError, PayloadError:
         return {}
     # A serializer may hide a secret on purpose, or only sort the items.
     is_shown = jsontext.text(plain) in text or all(jsontext.text(it) in text for it in plain)

@@ -1,7 +1,5 @@
 """Detects when the web servers in this process have shut down."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

@@ -5,8 +5,6 @@ Each message is one line of JSON. The supervisor sends {"credits", "identity"}, 
 and {"error"} before it fails.
 """
 
-from __future__ import annotations
-
 import asyncio
 import atexit
 import contextlib

@@ -1,7 +1,5 @@
 """Resolves the `workers` option of a host to a number of processes."""
 
-from __future__ import annotations
-
 import math
 import os
 import re

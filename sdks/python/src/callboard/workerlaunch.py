@@ -4,8 +4,6 @@ A fork would not work: gRPC does not survive one, and the workers would share th
 connections. `multiprocessing` would need a `__main__` guard, and actors that can be pickled.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

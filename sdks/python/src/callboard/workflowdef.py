@@ -1,7 +1,5 @@
 """Definitions of workflows and signals, and the reference through which callers use a run."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import math
@@ -9,7 +7,7 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequen
 from contextlib import aclosing
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any, Generic, TypedDict, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, NotRequired, TypedDict, TypeVar, Unpack
 
 from google.protobuf import json_format
 
@@ -28,11 +26,10 @@ from .protocol.callboard.type.v1.type_pb2 import (
     WorkflowDefinition,
 )
 from .ref import ActorRef, Call, Caller, CallOptions
+from .signatures import signature
 from .times import millis
 
 if TYPE_CHECKING:
-    from typing_extensions import NotRequired, Unpack
-
     from .queries import Value
 
 T = TypeVar("T")
@@ -78,7 +75,7 @@ class WorkflowDef(Generic[Req, Rep]):
     @property
     def default_input(self) -> Any:
         """The default of the function's second parameter, or None."""
-        parameters = inspect.signature(self.function).parameters if self.function else {}
+        parameters = signature(self.function).parameters if self.function else {}
         defaults = [one.default for one in list(parameters.values())[1:2]]
         return next((one for one in defaults if one is not inspect.Parameter.empty), None)
 
@@ -228,9 +225,7 @@ class RunRef(ActorRef, Generic[Req, Rep]):
         action = ActionDef("customStatus", "customStatus", _ANY, _StatusCodec(kind))
         return Call(self._caller, self._id, action, None, options)
 
-    async def watch(
-        self, kind: type[Value] | None = None
-    ) -> AsyncGenerator[RunUpdate[Value], None]:
+    async def watch(self, kind: type[Value] | None = None) -> AsyncGenerator[RunUpdate[Value]]:
         """Yields the status and the custom status, and again after changes, until the run has
         finished. It can skip values that change quickly.
         """

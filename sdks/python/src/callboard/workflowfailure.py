@@ -1,12 +1,9 @@
 """Decides whether the exception of a workflow function fails its run or blocks it."""
 
-from __future__ import annotations
-
 import traceback
 from typing import Any
 
 from . import errorclasses, foreignwaits
-from .errorfields import GROUP
 from .errors import CallError
 from .protocol.callboard.host.v1 import workflow_pb2 as pb
 from .protocol.callboard.host.v1.host_pb2 import TurnResult
@@ -66,7 +63,7 @@ def _is_stop(error: BaseException | None) -> bool:
 
 def _main_cause(error: BaseException) -> BaseException:
     """Unwraps the errors of a TaskGroup. A bug takes precedence, so that it blocks the run."""
-    if isinstance(error, CallError) or not isinstance(error, GROUP):
+    if isinstance(error, CallError) or not isinstance(error, BaseExceptionGroup):
         return error
     group: Any = error
     causes = [_main_cause(one) for one in group.exceptions]

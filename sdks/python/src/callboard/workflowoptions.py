@@ -1,7 +1,5 @@
 """The options and results of a workflow's operations."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Any, Generic, TypedDict, TypeVar
 

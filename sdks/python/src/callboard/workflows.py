@@ -1,7 +1,5 @@
 """The decorator `@workflow`, and the handle through which a workflow requests its operations."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import copy
@@ -9,14 +7,13 @@ import functools
 import inspect
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field, replace
-from datetime import datetime, timedelta, timezone
-from typing import TYPE_CHECKING, Any, NoReturn, TypeVar, overload
+from datetime import UTC, datetime, timedelta
+from typing import Any, NoReturn, TypeVar, TypeVarTuple, Unpack, overload
 
 from . import captured, errorclasses, receivers, sentlosses, skippedcleanups
 from .actor import default_codec
 from .codec import Codec, JsonCodec, ReplyCodec, any_payload
 from .declarations import CallHistory, Tool
-from .decorators import annotation
 from .definition import ActionDef, Rep, Req, RetryPolicy
 from .errors import CallError
 from .execution import Execution
@@ -26,6 +23,7 @@ from .protocol.callboard.type.v1.type_pb2 import Payload
 from .racebranches import ENCLOSING, RaceBranch
 from .ref import Call, CallOptions, JsonRef
 from .sideeffects import fill_target
+from .signatures import annotation, signature
 from .stepresults import StepResult, restore
 from .stepvalues import StepCodec, fingerprint
 from .streams import StreamType, stream_name
@@ -35,14 +33,10 @@ from .workflowdef import Duration, Signal, WorkflowDef
 from .workflowoptions import Limit, Received, StepOptions
 from .workflowstep import ATTEMPT, STEP, Attempt, StepBody
 
-if TYPE_CHECKING:
-    from typing_extensions import TypeVarTuple, Unpack
-
-    Arguments = TypeVarTuple("Arguments")
-
 __all__ = ["Limit", "Received", "StepOptions", "Workflow", "workflow"]
 
 T = TypeVar("T")
+Arguments = TypeVarTuple("Arguments")
 UndoCall = Callable[[T | None], Call[Any] | None]
 STATUS_BYTES_MAX = 16 * 1024
 
@@ -93,8 +87,8 @@ class Workflow:
     async def step(
         self,
         name: str,
-        body: Callable[[Unpack[Arguments]], Awaitable[T]],
-        *arguments: Unpack[Arguments],
+        body: Callable[[*Arguments], Awaitable[T]],
+        *arguments: *Arguments,
         undo: Callable[[T | None], object] | None = None,
         **options: Unpack[StepOptions],
     ) -> T: ...
@@ -103,8 +97,8 @@ class Workflow:
     async def step(
         self,
         name: str,
-        body: Callable[[Unpack[Arguments]], T],
-        *arguments: Unpack[Arguments],
+        body: Callable[[*Arguments], T],
+        *arguments: *Arguments,
         undo: Callable[[T | None], object] | None = None,
         **options: Unpack[StepOptions],
     ) -> T: ...
@@ -113,7 +107,7 @@ class Workflow:
         self,
         name: str,
         body: Any,
-        *arguments: Unpack[Arguments],
+        *arguments: *Arguments,
         undo: Any = None,
         **options: Unpack[StepOptions],
     ) -> Any:
@@ -165,7 +159,7 @@ class Workflow:
     async def now(self, name: str) -> datetime:
         """Stores and returns the node's time."""
         response = await self._request(name, sleep=pb.SleepOperation())
-        return datetime.fromtimestamp(response.ended_at_ms / 1000, timezone.utc)
+        return datetime.fromtimestamp(response.ended_at_ms / 1000, UTC)
 
     @overload
     async def signal(self, signal: Signal[T]) -> Received[T]: ...
@@ -395,7 +389,7 @@ def workflow(function: Any = None, /, *, name: str = "", **options: Any) -> Any:
     if function is None:
         return functools.partial(workflow, name=name, **options)
     name = name or function.__name__
-    parameters = list(inspect.signature(function).parameters)
+    parameters = list(signature(function).parameters)
     if len(parameters) != 2 or not inspect.iscoroutinefunction(inspect.unwrap(function)):
         raise TypeError(f"workflow {name} must be an async function of a Workflow and an input")
     argument = default_codec(annotation(function, parameters[1]))

@@ -1,7 +1,5 @@
 """Runs one attempt of a workflow's step, and encodes its outcome."""
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import hashlib
@@ -148,7 +146,7 @@ class RunningStep:
         try:
             value = await self._invoke()
             await self._writers.close()
-        except (KeyboardInterrupt, GeneratorExit):
+        except KeyboardInterrupt, GeneratorExit:
             raise
         except BaseException as cause:
             if isinstance(cause, CallError) and cause.from_actor and not cause.crashed:

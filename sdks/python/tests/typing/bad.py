@@ -1,7 +1,5 @@
 """Mistakes that strict type checkers must find; `bad.expected` lists what mypy says."""
 
-from __future__ import annotations
-
 from gen.incrementor_actor import (
     IncrementorActor,
     IncrementorClient,

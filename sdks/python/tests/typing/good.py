@@ -1,7 +1,5 @@
 """Everything that a user may write, and that strict type checkers must accept."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """Runs an agent inside a workflow, and ends its stream."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, Generic, TypeVar

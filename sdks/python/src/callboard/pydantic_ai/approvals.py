@@ -1,7 +1,5 @@
 """Waits for people to approve or deny tool calls."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import asdict, dataclass, field

@@ -1,7 +1,5 @@
 """The steps of model calls and tool calls, and the values that they write to the stream."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Sequence
 from contextvars import ContextVar

@@ -1,7 +1,5 @@
 """The capability that makes each of an agent's operations a step of a workflow."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import AsyncIterable, Awaitable, Callable, Mapping, Sequence
 from contextvars import ContextVar

@@ -1,7 +1,5 @@
 """Decides which errors of a step are retried, and carries model errors through the journal."""
 
-from __future__ import annotations
-
 from pydantic_ai import exceptions
 from pydantic_ai.durable_exec import is_non_retryable, model_error_retry_after
 from pydantic_ai.exceptions import (

@@ -1,13 +1,10 @@
 """Runs an output function in a step, and restores its result with the original type."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import inspect
 import typing
 from collections.abc import Awaitable, Callable, Iterator, Sequence
-from types import UnionType
 from typing import Any
 
 from pydantic import TypeAdapter, ValidationError
@@ -16,7 +13,7 @@ from pydantic_ai.exceptions import ModelRetry, ToolRetryError, UserError
 from pydantic_ai.messages import ModelRequestPart
 from pydantic_ai.output import NativeOutput, PromptedOutput, TextOutput, ToolOutput
 
-from ..decorators import annotation
+from ..signatures import annotation
 from .steps import Json
 
 
@@ -87,7 +84,7 @@ def _walk(spec: Any) -> Iterator[Any]:
     elif inspect.isfunction(spec) or inspect.ismethod(spec):
         with contextlib.suppress(NameError):  # Plain JSON needs no annotation.
             yield from _walk(annotation(spec, "return"))
-    elif typing.get_origin(spec) in (typing.Union, UnionType):
+    elif typing.get_origin(spec) is typing.Union:
         yield from _walk(typing.get_args(spec))
     elif spec is not None:
         yield spec

@@ -1,7 +1,5 @@
 """The writes to a reply's stream that a `StreamWriter` cannot make. See docs/stream-protocol.md."""
 
-from __future__ import annotations
-
 import uuid
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Names and starts the steps of one agent run."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import re

@@ -1,7 +1,5 @@
 """Tracks the text and the open tool calls of a reply, as its stream shows them."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """Simulates pipes and forwards, which delegate a reply to another actor."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Literal
 

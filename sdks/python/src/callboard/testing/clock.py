@@ -1,12 +1,10 @@
 """A virtual clock that the test controls."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 
 #: The default start time.
-START = datetime(2030, 1, 1, tzinfo=timezone.utc)
+START = datetime(2030, 1, 1, tzinfo=UTC)
 
 
 class VirtualClock:
@@ -15,7 +13,7 @@ class VirtualClock:
     def __init__(self, now: datetime, advance: Callable[[datetime], Awaitable[None]]) -> None:
         if now.tzinfo is None:
             raise ValueError("the clock needs a time with a time zone")
-        self._now = now.astimezone(timezone.utc)
+        self._now = now.astimezone(UTC)
         self._advance = advance
 
     def now(self) -> datetime:

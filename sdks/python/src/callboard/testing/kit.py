@@ -1,13 +1,11 @@
 """The test kit, which runs an actor against a simulated node."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import AsyncGenerator, Callable, Mapping
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
+from typing import Any, Generic, TypeVar, Unpack, cast
 
 from ..actor import Actor, bind
 from ..codec import JsonCodec, any_payload, any_value, message_payload
@@ -35,9 +33,6 @@ from .model import (
 from .replay import Played, play
 from .rules import needs_node, refuse_internal, refuse_stream
 from .simulatednode import SimulatedNode, type_name
-
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
 
 S = TypeVar("S")
 R = TypeVar("R", bound=ActorRef)
@@ -313,7 +308,7 @@ class TestKit(Generic[S, R]):
         action: ActionDef[Req, Rep],
         argument: Req | None,
         options: CallOptions,
-    ) -> AsyncGenerator[Rep, None]:
+    ) -> AsyncGenerator[Rep]:
         """Runs a streaming action, at most one message ahead of the test. Used by references.
         Raises `CallError`.
         """

@@ -1,7 +1,5 @@
 """The limits that a node checks for types, calls and results (docs/reference/limits.md)."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from typing import Any

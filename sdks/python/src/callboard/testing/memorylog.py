@@ -1,7 +1,5 @@
 """The test kit's in-memory log of one actor."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Mapping
 from datetime import datetime

@@ -1,7 +1,5 @@
 """The resumable streams of a test kit."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The test kit's data types: actors, requests and recorded side effects."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta

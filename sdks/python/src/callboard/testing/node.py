@@ -1,7 +1,5 @@
 """Runs actors in tests on a real node, whose clock the test can advance."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import http.client

@@ -1,7 +1,5 @@
 """Records and delivers side effects in tests: tells, channel messages and timers."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from contextvars import ContextVar

@@ -1,7 +1,5 @@
 """The order in which the kit delivers one-way calls."""
 
-from __future__ import annotations
-
 import heapq
 from dataclasses import dataclass, field
 from datetime import datetime

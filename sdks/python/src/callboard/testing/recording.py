@@ -1,7 +1,5 @@
 """Reads the output of `callboard trace --record`: JSON Lines with one turn per line."""
 
-from __future__ import annotations
-
 import base64
 import codecs
 import json
@@ -67,7 +65,7 @@ class Recording:
                     raise self._refusal(self.cut_line, "it is not JSON")
                 try:
                     members = json.loads(text.decode())
-                except (ValueError, RecursionError):
+                except ValueError, RecursionError:
                     if not text.startswith(b"{"):
                         raise self._refusal(line, "it is not JSON") from None
                     self.cut_line = line

@@ -1,7 +1,5 @@
 """Replays recorded turns against the current code and reports the differences."""
 
-from __future__ import annotations
-
 import base64
 import os
 from collections.abc import Iterator
@@ -130,7 +128,7 @@ def _value(payload: Payload | None) -> Any:
     try:
         value = any_value(payload)
         value = json_format.MessageToDict(value) if isinstance(value, Message) else value
-    except (ValueError, TypeError, DecodeError, json_format.Error):
+    except ValueError, TypeError, DecodeError, json_format.Error:
         value = payload.data
     if isinstance(value, bytes):
         return f"{payload.type_url or payload.content_type} {base64.b64encode(value).decode()}"

@@ -1,7 +1,5 @@
 """The node's rules for timeouts, stored outcomes and retries."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from ..actor import BoundActor

@@ -1,7 +1,5 @@
 """Runs a test's turns on the host's executor, with a node's timeouts and attempts."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Awaitable, Callable, Mapping

@@ -1,7 +1,5 @@
 """Simulates a node for tests: activations, committed states, outcomes and nested calls."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 from collections.abc import Callable, Mapping

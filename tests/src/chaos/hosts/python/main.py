@@ -3,8 +3,6 @@
 Ledgers deliberately do not deduplicate adds, because the server must apply each add once.
 """
 
-from __future__ import annotations
-
 import logging
 import random
 from dataclasses import dataclass, field

@@ -3,8 +3,6 @@
 The argument selects the version.
 """
 
-from __future__ import annotations
-
 import logging
 import sys
 from dataclasses import dataclass, field
