@@ -20,7 +20,8 @@ class Certificates:
             subprocess.run(command, cwd=folder, check=True, capture_output=True)
 
         leaf = ["-CA", "ca.pem", "-CAkey", "ca.key", "-addext", "basicConstraints=CA:FALSE"]
-        create("ca")
+        # Python's default TLS context rejects a CA without a key usage.
+        create("ca", "-addext", "keyUsage=critical,keyCertSign")
         create("server", *leaf, "-addext", "subjectAltName=IP:127.0.0.1")
         create("app", *leaf)
         self.server = [str(folder / name) for name in ("ca.pem", "server.pem", "server.key")]
