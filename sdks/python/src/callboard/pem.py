@@ -91,8 +91,10 @@ def _open_memory_file() -> int | None:
     if sys.platform != "linux":
         return None
     # Portable builds of Python, such as conda's, lack the function although the C library has it.
-    import ctypes
-
+    try:
+        import ctypes
+    except ImportError:
+        return None
     create = getattr(ctypes.CDLL(None), "memfd_create", None)
     number: int = -1 if create is None else create(b"pair", _MFD_CLOEXEC)
     return number if number >= 0 else None
