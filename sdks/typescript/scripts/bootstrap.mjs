@@ -3,7 +3,7 @@
  *
  * An optional argument selects more work:
  * - "conformance" also compiles the conformance program.
- * - "package" uses the faster compiler and also builds the CommonJS form.
+ * - "package" also builds the CommonJS form.
  * - "afresh" deletes dist/ and then does the same as "package".
  *
  * npm runs this script when a project installs the SDK by path. The examples also run it after their own installation,
@@ -13,9 +13,8 @@
 import { execFileSync } from "node:child_process";
 import { existsSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { fileURLToPath } from "node:url";
 
-const root = dirname(dirname(fileURLToPath(import.meta.url)));
+const root = dirname(import.meta.dirname);
 const lock = join(root, ".bootstrap.lock");
 const LOCK_TIMEOUT_MS = 1_200_000;
 const LOCK_POLL_MS = 100;

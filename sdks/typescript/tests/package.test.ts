@@ -42,9 +42,12 @@ test("programs that compile to CommonJS find the types", async () => {
       "export const used: [typeof connect, typeof TestKit, Payload?] = [connect, TestKit];",
     ];
     writeFileSync(join(program, "program.ts"), uses.join("\n"));
-    const tsc = join(root, "node_modules", "typescript", "bin", "tsc");
     const options = ["--strict", "--noEmit", "--target", "es2022", "--module", "commonjs"];
-    await promisify(execFile)(process.execPath, [tsc, ...options, "program.ts"], { cwd: program });
+    // TypeScript 5 resolves these imports through "typesVersions", and TypeScript 7 through "exports".
+    for (const compiler of ["typescript-5", "typescript"]) {
+      const tsc = join(root, "node_modules", compiler, "bin", "tsc");
+      await promisify(execFile)(process.execPath, [tsc, ...options, "program.ts"], { cwd: program });
+    }
   } finally {
     rmSync(program, { recursive: true, force: true });
   }

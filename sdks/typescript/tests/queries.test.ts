@@ -187,7 +187,7 @@ test("a live query and a followed log survive a restart and a crash of the node"
 test("a followed log resumes after a proxy has reset its stream", LIMIT, async (t) => {
   const upstream = http2.connect(`http://${server}`);
   const streams = new Set<http2.ServerHttp2Stream>();
-  const proxy = http2.createServer().on("stream", (stream, headers) => {
+  const proxy = http2.createServer().on("stream", (stream: http2.ServerHttp2Stream, headers) => {
     const forwarded = stream.pipe(upstream.request(headers)).on("error", () => undefined);
     forwarded.on("response", (response) => (stream.respond(response), forwarded.pipe(stream)));
     streams.add(stream.on("error", () => undefined).on("close", () => forwarded.close()));

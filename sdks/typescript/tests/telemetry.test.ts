@@ -5,8 +5,10 @@ import { beforeEach, test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 
 import { context, createTraceState, propagation, ROOT_CONTEXT, SpanKind, SpanStatusCode, trace } from "@opentelemetry/api";
-import type { ReadableSpan } from "@opentelemetry/sdk-trace-node";
-import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-node";
+import { AsyncLocalStorageContextManager } from "@opentelemetry/context-async-hooks";
+import { W3CTraceContextPropagator } from "@opentelemetry/core";
+import type { ReadableSpan } from "@opentelemetry/sdk-trace";
+import { InMemorySpanExporter, SimpleSpanProcessor, TracerProvider } from "@opentelemetry/sdk-trace";
 
 import { defineActor, defineWorkflow, to } from "@callboard/sdk";
 import { TestKit, TestNode } from "@callboard/sdk/testing";
@@ -49,8 +51,10 @@ const { client } = await realNode(clerk, desk);
 const ref = client.ref(clerk, "c");
 
 /** Registers OpenTelemetry after the host has started, as a program may do. */
-function register(provider = new NodeTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] })): void {
-  provider.register();
+function register(provider = new TracerProvider({ spanProcessors: [new SimpleSpanProcessor({ exporter })] })): void {
+  trace.setGlobalTracerProvider(provider);
+  context.setGlobalContextManager(new AsyncLocalStorageContextManager());
+  propagation.setGlobalPropagator(new W3CTraceContextPropagator());
 }
 
 beforeEach(() => {
@@ -114,7 +118,7 @@ test("a call carries the active trace state, and an explicit traceparent wins", 
 });
 
 test("tracing works with a provider that has no propagator or context manager", async () => {
-  trace.setGlobalTracerProvider(new NodeTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] }));
+  trace.setGlobalTracerProvider(new TracerProvider({ spanProcessors: [new SimpleSpanProcessor({ exporter })] }));
   await ref.ask(undefined, { metadata: { traceparent: TRACEPARENT } });
   assert.equal(span("Clerk/ask").parentSpanContext?.spanId, GIVEN.spanId);
 });
@@ -122,7 +126,7 @@ test("tracing works with a provider that has no propagator or context manager", 
 test("calls work without OpenTelemetry, and with a provider that throws", async () => {
   assert.deepEqual(await ref.ask(), {});
   const shouldSample = (): never => assert.fail("the user's sampler");
-  register(new NodeTracerProvider({ sampler: { shouldSample } }));
+  register(new TracerProvider({ sampler: { shouldSample } }));
   assert.deepEqual(await ref.ask(), {});
 });
 

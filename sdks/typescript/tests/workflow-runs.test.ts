@@ -217,8 +217,7 @@ test("the browser client starts, signals and awaits a run", async (t) => {
     const [result] = await Promise.all([run.result(), run.signal("add", 1)]);
     console.log(String(result), (await run.status()).status);
     client.close();`;
-  // Node.js 20 has a WebSocket class only with this flag.
-  const { stdout } = await promisify(execFile)(process.execPath, ["--experimental-websocket", "--input-type=module", "--eval", page]);
+  const { stdout } = await promisify(execFile)(process.execPath, ["--input-type=module", "--eval", page]);
   assert.equal(stdout, `${2n ** 70n + 1n} completed\n`);
 });
 

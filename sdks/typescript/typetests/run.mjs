@@ -5,9 +5,8 @@
 import { spawnSync } from "node:child_process";
 import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { fileURLToPath } from "node:url";
 
-const here = dirname(fileURLToPath(import.meta.url));
+const here = import.meta.dirname;
 const golden = join(here, "..", "..", "..", "sdk-gen", "tests", "golden", "typescript");
 const unpacked = join(here, "golden");
 
@@ -36,5 +35,5 @@ function compile(compiler) {
 }
 
 unpack();
-const passed = ["typescript", "typescript-7"].map(compile);
+const passed = ["typescript-5", "typescript"].map(compile);
 process.exitCode = passed.every(Boolean) ? 0 : 1;

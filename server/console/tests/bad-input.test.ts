@@ -83,12 +83,10 @@ story("the playground's call is the same in curl, grpcurl, TypeScript, Python an
     // Point the snippet directly at the node, because the test proxy that serves dist/ does not support gRPC.
     return text!.replaceAll(new URL(site).host, node.address);
   };
-  const { default: ts } = await import("typescript");
-  const script = ts.transpile(await snippet("TypeScript"), { target: ts.ScriptTarget.ES2022, module: ts.ModuleKind.ES2022 });
   const programs = [
     ["sh", "-c", await snippet("curl")],
     ["sh", "-c", await snippet("grpcurl")],
-    ["node", "--input-type=module", "-e", script],
+    ["node", "--input-type=module-typescript", "-e", await snippet("TypeScript")],
     ["python", "-c", await snippet("Python")],
   ];
   for (const [program, ...words] of programs) {

@@ -15,7 +15,7 @@ const web = createServer((_request, response) => {
   process.send?.("asked");
   process.once("message", () => {
     response.end(`connected: ${host.health().connected}`);
-    process.disconnect();
+    process.disconnect?.();
   });
 });
 web.listen(0, "127.0.0.1", () => process.send?.((web.address() as AddressInfo).port));

@@ -29,7 +29,7 @@ export function workerCount(option: number | "auto" | undefined): number {
 
 /**
  * Returns the lowest CPU quota of this process's cgroup and its ancestors, rounded up, or Infinity if there is none.
- * `availableParallelism` ignores the quota in Node.js 20.
+ * `availableParallelism` rounds a quota down, and ignores a quota of less than one core.
  */
 export function cgroupCores(root = ""): number {
   let cores = Infinity;
