@@ -29,17 +29,18 @@
   </modules>
 
   <properties>
-    <maven.compiler.release>17</maven.compiler.release>
+    <maven.compiler.release>25</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
-    <!-- One version for protoc and the runtime: the one that grpc-java is built against. -->
-    <protobuf.version>3.25.9</protobuf.version>
-    <grpc.version>1.85.1</grpc.version>
-    <jackson.version>2.22.4</jackson.version>
+    <protobuf.version>4.37.1</protobuf.version>
+    <!-- Generated code fails to load on an older runtime, and Spring Boot 4.1 selects this version of protobuf-java. -->
+    <protoc.version>4.34.2</protoc.version>
+    <grpc.version>1.86.0</grpc.version>
+    <jackson.version>2.23.1</jackson.version>
     <!-- The oldest version that the README supports. Frameworks often dictate an application's Jackson version. -->
     <jackson.oldest.version>2.16.2</jackson.oldest.version>
-    <hash4j.version>0.31.0</hash4j.version>
-    <opentelemetry.version>1.57.0</opentelemetry.version>
-    <junit.version>5.13.4</junit.version>
+    <hash4j.version>0.32.0</hash4j.version>
+    <opentelemetry.version>1.69.1</opentelemetry.version>
+    <junit.version>6.1.3</junit.version>
   </properties>
 
   <build>
@@ -48,26 +49,25 @@
         <plugin>
           <groupId>io.github.ascopes</groupId>
           <artifactId>protobuf-maven-plugin</artifactId>
-          <!-- The last line of releases that runs on Maven 3.8. -->
-          <version>3.10.2</version>
+          <version>5.1.14</version>
           <configuration>
-            <protocVersion>${protobuf.version}</protocVersion>
+            <protoc>${protoc.version}</protoc>
           </configuration>
         </plugin>
         <plugin>
           <groupId>org.apache.maven.plugins</groupId>
           <artifactId>maven-compiler-plugin</artifactId>
-          <version>3.14.1</version>
+          <version>3.16.0</version>
         </plugin>
         <plugin>
           <groupId>org.apache.maven.plugins</groupId>
           <artifactId>maven-resources-plugin</artifactId>
-          <version>3.3.1</version>
+          <version>3.5.0</version>
         </plugin>
         <plugin>
           <groupId>org.apache.maven.plugins</groupId>
           <artifactId>maven-surefire-plugin</artifactId>
-          <version>3.5.4</version>
+          <version>3.7.0</version>
           <configuration>
             <trimStackTrace>false</trimStackTrace>
             <!-- The tests are too short to benefit from the optimising JIT compiler. -->
@@ -77,20 +77,41 @@
         <plugin>
           <groupId>org.apache.maven.plugins</groupId>
           <artifactId>maven-jar-plugin</artifactId>
-          <version>3.4.2</version>
+          <version>3.5.1</version>
         </plugin>
         <plugin>
           <groupId>org.apache.maven.plugins</groupId>
           <artifactId>maven-dependency-plugin</artifactId>
-          <version>3.8.1</version>
+          <version>3.11.0</version>
         </plugin>
         <plugin>
           <groupId>org.codehaus.mojo</groupId>
           <artifactId>build-helper-maven-plugin</artifactId>
-          <version>3.6.1</version>
+          <version>3.9.1</version>
         </plugin>
       </plugins>
     </pluginManagement>
+    <plugins>
+      <plugin>
+        <groupId>org.apache.maven.plugins</groupId>
+        <artifactId>maven-enforcer-plugin</artifactId>
+        <version>3.8.0</version>
+        <executions>
+          <execution>
+            <goals>
+              <goal>enforce</goal>
+            </goals>
+            <configuration>
+              <rules>
+                <requireMavenVersion>
+                  <version>3.10</version>
+                </requireMavenVersion>
+              </rules>
+            </configuration>
+          </execution>
+        </executions>
+      </plugin>
+    </plugins>
   </build>
 
   <profiles>

@@ -7,7 +7,7 @@ root=$(cd "$here/../../.." && pwd)
 source "$root/tests/scripts/report.sh"
 export CALLBOARD=${CALLBOARD:-${CARGO_TARGET_DIR:-$root/target}/debug/callboard}
 export MAVEN_OPTS="${MAVEN_OPTS:-} -XX:+UseSerialGC -XX:TieredStopAtLevel=1"
-[ $# -gt 0 ] || set -- 3.5.16 4.2.0
+[ $# -gt 0 ] || set -- 3.5.16 4.2.1
 maven=(mvn --batch-mode --no-transfer-progress -Dstyle.color=never -f "$here/../pom.xml" -P spring)
 
 failed=0

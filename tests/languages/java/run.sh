@@ -4,6 +4,6 @@ set -euo pipefail
 cd "$(dirname "$0")/../../.."
 
 classes=${CARGO_TARGET_DIR:-$PWD/target}/languages/java
-[ "${1:-}" = build ] || exec java -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp "$classes:$classes/jars/*" Relay
+[ "${1:-}" = build ] || exec java --enable-native-access=ALL-UNNAMED -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp "$classes:$classes/jars/*" Relay
 tests/scripts/java-sdk.sh "$classes/jars"
 javac -Xlint:all,-classfile,-processing -Werror -d "$classes" -cp "$classes/jars/*" tests/languages/java/*.java

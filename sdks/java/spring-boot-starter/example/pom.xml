@@ -16,7 +16,7 @@
 
   <properties>
     <callboard.version>${project.version}</callboard.version>
-    <boot.version>4.2.0</boot.version>
+    <boot.version>4.2.1</boot.version>
   </properties>
 
   <dependencyManagement>

@@ -167,7 +167,7 @@ final class ClientProgram {
 
   static Map<String, String> metadata(JsonNode command) {
     Map<String, String> metadata = new HashMap<>();
-    command.path("metadata").fields().forEachRemaining(e -> metadata.put(e.getKey(), e.getValue().asText()));
+    command.path("metadata").properties().forEach(e -> metadata.put(e.getKey(), e.getValue().asText()));
     return metadata;
   }
 

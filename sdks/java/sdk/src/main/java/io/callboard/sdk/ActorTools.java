@@ -153,7 +153,7 @@ public final class ActorTools {
               queries.ask(ActorsServiceMethods.LIST_REVISIONS, request).getRevisionsList().stream()
                   .map(ActorTools::revision)
                   .toList();
-          return new Pages.Page<>(items, items.isEmpty() ? null : items.get(items.size() - 1).revision());
+          return new Pages.Page<>(items, items.isEmpty() ? null : items.getLast().revision());
         });
   }
 

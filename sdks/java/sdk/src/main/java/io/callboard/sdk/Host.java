@@ -133,7 +133,6 @@ public final class Host implements AutoCloseable {
     private Map<String, String> labels = Map.of();
     private String version = "";
     private Integer credits;
-    private int turnThreads = Math.max(8, 2 * Runtime.getRuntime().availableProcessors());
     private Duration drainTimeout;
     private boolean drainOnSignal = true;
 
@@ -322,15 +321,14 @@ public final class Host implements AutoCloseable {
     }
 
     /**
-     * Sets the number of threads for CPU-bound turns. The host adds a thread for each blocked turn,
-     * up to the limit set by {@link #credits}. This setting has no effect on Java 24 and later,
-     * where each turn runs on a virtual thread.
+     * Has no effect, because each turn runs on a virtual thread.
      *
-     * @param threads the number of threads. Default: twice the number of processors, but at least 8
+     * @param threads ignored
      * @return this builder
+     * @deprecated Limit the concurrent turns with {@link #credits}.
      */
+    @Deprecated
     public Builder turnThreads(int threads) {
-      this.turnThreads = threads;
       return this;
     }
 
@@ -398,7 +396,7 @@ public final class Host implements AutoCloseable {
               addresses,
               mode == HostMode.CLUSTER,
               settings,
-              new TurnExecutor(turnThreads, settings.credits()));
+              new TurnExecutor());
       if (drainOnSignal) {
         Signals.drainOnSignal(runner);
       }

@@ -409,7 +409,7 @@ class JsonTest {
     ObjectMapper sparse =
         new ObjectMapper()
             .setPropertyNamingStrategy(PropertyNamingStrategies.SNAKE_CASE)
-            .setSerializationInclusion(JsonInclude.Include.NON_EMPTY);
+            .setDefaultPropertyInclusion(JsonInclude.Include.NON_EMPTY);
     Codec<Order> codec = Codecs.json(sparse, Order.class);
     assertEquals(new Order(Map.of("a", 1), 0), back(codec, new Order(Map.of("a", 1), 0)));
     String refused = refusal(codec, new Order(Map.of(), 5));

@@ -356,7 +356,7 @@ class WorkflowReplayTest {
     assertTrue(run.signalWithStart(PAID, PRICE, "ada").created());
     List<WorkflowRun.Update<Money>> updates = new ArrayList<>();
     run.watch(Money.class, updates::add);
-    assertEquals(new WorkflowRun.Update<>("completed", PRICE), updates.get(updates.size() - 1));
+    assertEquals(new WorkflowRun.Update<>("completed", PRICE), updates.getLast());
     assertEquals(PRICE, run.customStatus(Money.class));
     assertEquals("ada", run.result());
   }

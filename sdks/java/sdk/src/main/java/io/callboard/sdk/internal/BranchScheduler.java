@@ -131,7 +131,7 @@ final class BranchScheduler {
   }
 
   boolean hasThread(long id) {
-    return participants.keySet().stream().anyMatch(thread -> thread.getId() == id);
+    return participants.keySet().stream().anyMatch(thread -> thread.threadId() == id);
   }
 
   boolean isOnScheduledThread() {

@@ -16,7 +16,7 @@ final class ShutdownHooks {
 
   private final Thread exiting = Thread.currentThread();
   /** An upper bound for the ids of existing threads. Thread ids increase in order of creation. */
-  private final long firstLaterId = new Thread(() -> {}).getId();
+  private final long firstLaterId = new Thread(() -> {}).threadId();
 
   private final Set<Thread> started = Thread.getAllStackTraces().keySet();
 
@@ -45,7 +45,7 @@ final class ShutdownHooks {
 
   private List<Thread> running() {
     return Thread.getAllStackTraces().keySet().stream()
-        .filter(thread -> thread.getId() < firstLaterId && !started.contains(thread) && thread != Thread.currentThread())
+        .filter(thread -> thread.threadId() < firstLaterId && !started.contains(thread) && thread != Thread.currentThread())
         .toList();
   }
 }

@@ -40,7 +40,7 @@ final class ThreadProbe {
   /** Returns whether the thread waits for a lock that no thread of its execution holds, such as that of a logger. */
   private boolean isContending(Object blocker, BranchScheduler execution) {
     boolean mayWaitForLock = thread.getState() == Thread.State.BLOCKED || blocker instanceof AbstractOwnableSynchronizer;
-    ThreadInfo info = mayWaitForLock && HAS_MANAGEMENT ? ManagementFactory.getThreadMXBean().getThreadInfo(thread.getId()) : null;
+    ThreadInfo info = mayWaitForLock && HAS_MANAGEMENT ? ManagementFactory.getThreadMXBean().getThreadInfo(thread.threadId()) : null;
     if (info == null) {
       return false;
     }
@@ -62,8 +62,7 @@ final class ThreadProbe {
 
   private static Path statusFile() {
     try {
-      boolean isVirtual = Thread.currentThread().getClass().getSimpleName().equals("VirtualThread");
-      return isVirtual ? null : Path.of("/proc").resolve(Files.readSymbolicLink(Path.of("/proc/thread-self"))).resolve("stat");
+      return Thread.currentThread().isVirtual() ? null : Path.of("/proc").resolve(Files.readSymbolicLink(Path.of("/proc/thread-self"))).resolve("stat");
     } catch (IOException | UnsupportedOperationException notLinux) {
       return null;
     }

@@ -143,7 +143,7 @@ final class Replayer {
 
   private static String shown(Object value) {
     if (value instanceof Message message) {
-      return TextFormat.shortDebugString(message);
+      return TextFormat.printer().emittingSingleLine(true).printToString(message).strip();
     }
     return value instanceof MissingNode ? NOTHING : value.toString();
   }

@@ -20,7 +20,7 @@ class DescriptorsTest {
   @Test
   void customOptionsAreRegistered() throws Exception {
     var files = FileDescriptorSet.parseFrom(Descriptors.set(List.of(Streams.getDescriptor()))).getFileList();
-    var tail = files.get(files.size() - 1).getService(0).getMethod(1);
+    var tail = files.getLast().getService(0).getMethod(1);
     assertTrue(tail.getOptions().getUnknownFields().hasField(Streamed.ROUTE_FIELD_NUMBER));
     var key = files.get(files.size() - 2).getMessageType(0).getField(0);
     assertEquals(1, key.getOptions().getUnknownFields().asMap().size(), "actor_id");
@@ -29,7 +29,7 @@ class DescriptorsTest {
   @Test
   void httpRulesAreRegistered() throws Exception {
     var files = FileDescriptorSet.parseFrom(Descriptors.set(List.of(Routes.getDescriptor()))).getFileList();
-    var method = files.get(files.size() - 1).getService(0).getMethod(0);
+    var method = files.getLast().getService(0).getMethod(0);
     assertTrue(method.getOptions().getUnknownFields().hasField(AnnotationsProto.HTTP_FIELD_NUMBER));
   }
 

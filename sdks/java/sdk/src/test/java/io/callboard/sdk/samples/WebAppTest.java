@@ -37,7 +37,7 @@ class WebAppTest {
           socket.getOutputStream().write('7');
           List<String> lines = response.lines().toList();
           assertTrue(lines.contains("HTTP/1.1 200 OK"), lines.toString());
-          assertEquals("7", lines.get(lines.size() - 1));
+          assertEquals("7", lines.getLast());
         }
         assertEquals(0, app.waitFor());
       } finally {

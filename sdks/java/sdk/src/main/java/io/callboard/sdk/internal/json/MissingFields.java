@@ -55,7 +55,7 @@ final class MissingFields {
       JsonNode value = at(source, path);
       if (!value.isMissingNode()) {
         ObjectNode parent = (ObjectNode) at(state, path.subList(0, path.size() - 1));
-        parent.set(path.get(path.size() - 1), value);
+        parent.set(path.getLast(), value);
         isFilled = true;
       }
     }
