@@ -11,8 +11,7 @@ import (
 	"strings"
 	"time"
 	"unicode"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"callboard.invalid/callboard/pb/typev1"
 )
@@ -32,7 +31,7 @@ func (id ActorID) String() string { return id.Type + "/" + id.Key }
 
 func actorID(id *typev1.ActorId) ActorID { return ActorID{id.GetSystem(), id.GetType(), id.GetKey()} }
 
-func newID() string { return uuid.Must(uuid.NewV7()).String() }
+func newID() string { return uuid.NewV7().String() }
 
 // millis rounds up, so that nothing runs early and a short duration does not become 0, which means "default".
 func millis(d time.Duration) uint64 { return (uint64(max(d, 0)) + 999_999) / 1_000_000 }

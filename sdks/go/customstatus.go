@@ -2,9 +2,8 @@ package callboard
 
 import (
 	"context"
+	"encoding/json/jsontext"
 	"iter"
-
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // CustomStatus identifies the status value, of the type T, that the runs of a workflow set.

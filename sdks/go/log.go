@@ -3,11 +3,10 @@ package callboard
 import (
 	"cmp"
 	"context"
+	"encoding/json/jsontext"
 	"fmt"
 	"iter"
 	"time"
-
-	"github.com/go-json-experiment/json/jsontext"
 
 	"callboard.invalid/callboard/pb/hostv1"
 )

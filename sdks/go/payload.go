@@ -1,11 +1,11 @@
 package callboard
 
 import (
+	"encoding/json/jsontext"
 	"fmt"
 	"reflect"
 	"strings"
 
-	"github.com/go-json-experiment/json/jsontext"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"

@@ -2,12 +2,12 @@ package callboard
 
 import (
 	"context"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"iter"
 	"slices"
 
-	"github.com/go-json-experiment/json/jsontext"
 	"google.golang.org/protobuf/proto"
 
 	"callboard.invalid/callboard/internal/exactjson"

@@ -2,13 +2,12 @@ package callboard
 
 import (
 	"context"
+	"encoding/json/jsontext"
 	"fmt"
 	"iter"
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/go-json-experiment/json/jsontext"
 
 	"callboard.invalid/callboard/pb/typev1"
 )

@@ -3,13 +3,11 @@ package exactjson
 
 import (
 	stdjson "encoding/json"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"errors"
 	"reflect"
 	"strings"
-
-	"github.com/go-json-experiment/json"
-	"github.com/go-json-experiment/json/jsontext"
-	jsonv1 "github.com/go-json-experiment/json/v1"
 )
 
 var scalarMarshalers = json.JoinMarshalers(json.MarshalToFunc(writeNumber), json.MarshalToFunc(writeDuration))
@@ -26,11 +24,11 @@ var options = json.JoinOptions(
 	// Equal states must have equal bytes, so that an unchanged state is not written.
 	json.Deterministic(true),
 	// The newer meaning of omitempty would drop a pointer to an empty value.
-	jsonv1.OmitEmptyWithLegacySemantics(true),
+	stdjson.OmitEmptyWithLegacySemantics(true),
 	// As in encoding/json, "amount" fills an untagged field Amount, instead of leaving it at zero.
-	json.MatchCaseInsensitiveNames(true), jsonv1.MatchCaseSensitiveDelimiter(true),
+	json.MatchCaseInsensitiveNames(true), stdjson.MatchCaseSensitiveDelimiter(true),
 	// These two accept every struct and tag that encoding/json accepts. See explain.go for the errors.
-	jsonv1.StringifyWithLegacySemantics(true), jsonv1.ReportErrorsWithLegacySemantics(true),
+	stdjson.StringifyWithLegacySemantics(true), stdjson.ReportErrorsWithLegacySemantics(true),
 	json.WithMarshalers(scalarMarshalers),
 	json.WithUnmarshalers(unmarshalers),
 )

@@ -3,11 +3,10 @@ package exactjson
 import (
 	"bytes"
 	"cmp"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"reflect"
 	"time"
-
-	"github.com/go-json-experiment/json"
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // Compare returns an error with the path of the first difference between a value that Marshal has accepted and a

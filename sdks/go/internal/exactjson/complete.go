@@ -3,14 +3,13 @@ package exactjson
 import (
 	"bytes"
 	stdjson "encoding/json"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"errors"
 	"math/big"
 	"reflect"
 	"slices"
 	"time"
-
-	"github.com/go-json-experiment/json"
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // completeness finds data that the encoder omits, or whose type a reader cannot know.
@@ -188,11 +187,7 @@ func isWrittenAs(v, alone reflect.Value) (same bool) {
 	return errWhole == nil && errPart == nil && bytes.Equal(whole, part)
 }
 
-func isRaw(t reflect.Type) bool {
-	return t == reflect.TypeFor[stdjson.RawMessage]() || t == reflect.TypeFor[jsontext.Value]()
-}
-
 func losesType(t reflect.Type) bool {
 	s := shapeOf(t)
-	return t == reflect.TypeFor[[]byte]() || t == reflect.TypeFor[time.Duration]() || s.custom && !s.ordered && !isRaw(t)
+	return t == reflect.TypeFor[[]byte]() || t == reflect.TypeFor[time.Duration]() || s.custom && !s.ordered && t != reflect.TypeFor[jsontext.Value]()
 }

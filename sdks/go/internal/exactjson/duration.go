@@ -1,14 +1,13 @@
 package exactjson
 
 import (
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"regexp"
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // Python writes days and one leading sign. Java writes a sign for each unit. Years and months have no fixed length.

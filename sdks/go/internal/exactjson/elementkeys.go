@@ -3,10 +3,9 @@ package exactjson
 import (
 	"bytes"
 	"cmp"
+	"encoding/json/jsontext"
 	"regexp"
 	"slices"
-
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // firstKey returns the most reliable key of a list element that has no id. A key is "" if it does not apply.

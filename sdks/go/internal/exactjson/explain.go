@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"encoding"
 	stdjson "encoding/json"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"errors"
 	"fmt"
 	"reflect"
@@ -11,15 +13,11 @@ import (
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/go-json-experiment/json"
-	"github.com/go-json-experiment/json/jsontext"
-	jsonv1 "github.com/go-json-experiment/json/v1"
 )
 
 // The library accepts all the structs that encoding/json accepts only together with that package's errors, which often
 // lack a path. After a failure, the functions in this file therefore repeat the work to find the path.
-var withPaths = jsonv1.ReportErrorsWithLegacySemantics(false)
+var withPaths = stdjson.ReportErrorsWithLegacySemantics(false)
 
 // pathError is a problem with one part of a value.
 type pathError struct {
@@ -79,7 +77,7 @@ func explainUnmarshal(root string, data []byte, target any, opts json.Options, f
 	if !hasUnmarshaler(target) {
 		_ = json.Unmarshal(data, fresh(), opts, json.WithUnmarshalers(json.JoinUnmarshalers(locate, unmarshalers)))
 	}
-	if mismatch, ok := errors.AsType[*jsonv1.UnmarshalTypeError](failure); ok && mismatch.Field != "" && located == nil {
+	if mismatch, ok := errors.AsType[*stdjson.UnmarshalTypeError](failure); ok && mismatch.Field != "" && located == nil {
 		return &pathError{pathOf(root, strings.Split(mismatch.Field, ".")), doesNotFit(mismatch.Type), failure}
 	}
 	if located != nil {
@@ -90,7 +88,7 @@ func explainUnmarshal(root string, data []byte, target any, opts json.Options, f
 
 func hasUnmarshaler(pointer any) bool {
 	switch pointer.(type) {
-	case json.Unmarshaler, json.UnmarshalerFrom, encoding.TextUnmarshaler, *time.Duration, *stdjson.Number:
+	case json.Unmarshaler, json.UnmarshalerFrom, encoding.TextUnmarshaler, *time.Duration:
 		return true
 	}
 	return false

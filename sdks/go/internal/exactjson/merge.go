@@ -3,10 +3,9 @@ package exactjson
 import (
 	"bytes"
 	"cmp"
+	"encoding/json/jsontext"
 	"slices"
 	"strings"
-
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // Merge returns changed, with the parts of stored that the program cannot see: the fields that it does not declare, and

@@ -1,12 +1,11 @@
 package exactjson
 
 import (
+	"encoding/json/jsontext"
 	"reflect"
 	"slices"
 	"strings"
 	"sync"
-
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // FillMissing adds the fields that the encoded struct stored lacks, also in nested structs, with their values from

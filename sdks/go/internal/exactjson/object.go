@@ -2,10 +2,9 @@ package exactjson
 
 import (
 	"bytes"
+	"encoding/json/jsontext"
 	"slices"
 	"strings"
-
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // children returns the elements of an array, or the alternating names and values of an object.

@@ -2,14 +2,13 @@ package exactjson
 
 import (
 	stdjson "encoding/json"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"errors"
 	"reflect"
 	"strconv"
 	"sync"
 	"time"
-
-	"github.com/go-json-experiment/json"
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // A type often has only MarshalJSON, to add a computed field, or only UnmarshalJSON, to set defaults. The method calls

@@ -1,12 +1,11 @@
 package exactjson
 
 import (
+	"encoding/json/jsontext"
 	"reflect"
 	"slices"
 	"strings"
 	"sync"
-
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // inspectedElementsMax limits the cost for a long list or map, whose elements all have the same type.

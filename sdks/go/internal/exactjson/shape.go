@@ -3,12 +3,12 @@ package exactjson
 import (
 	"cmp"
 	"encoding"
+	stdjson "encoding/json"
+	"encoding/json/v2"
 	"reflect"
 	"slices"
 	"strings"
 	"sync"
-
-	"github.com/go-json-experiment/json"
 )
 
 // shape caches what the checks need to know about a type. There is one for each type of the program.
@@ -75,7 +75,8 @@ func shapeOf(t reflect.Type) *shape {
 	if cached, ok := shapes.Load(t); ok {
 		return cached.(*shape)
 	}
-	s := &shape{custom: hasMarshaler(t), message: isMessage(t)}
+	// A json.Number has marshalling methods, but writeNumber and readNumber replace them.
+	s := &shape{custom: hasMarshaler(t) && t != reflect.TypeFor[stdjson.Number](), message: isMessage(t)}
 	if t.Kind() == reflect.Struct {
 		s.addFields(t)
 		s.addMembers(t)

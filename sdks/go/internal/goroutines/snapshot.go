@@ -141,7 +141,6 @@ func parse(traces string) Snapshot {
 	for trace := range strings.SplitSeq(traces, "\n\n") {
 		header, frames, _ := strings.Cut(trace, "\n")
 		_, state, _ := strings.Cut(header, "[")
-		state, _, _ = strings.Cut(state, " labels:")
 		if end := strings.IndexAny(state, ",(]"); end >= 0 {
 			state = state[:end]
 		}
