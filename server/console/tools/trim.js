@@ -11,6 +11,12 @@ const CUTS = [
   [`${CONNECT}/promise-client.js`, /return create(Client|BiDi)StreamingFn\(transport, method\)/g, "return null"],
   // Every supported browser has BigInt.
   [`${PROTOBUF}/proto-int64.js`, /const ok = typeof BigInt[^;]+;/g, "const ok = true;"],
+  // Every supported browser has atob and btoa, and the console uses only the standard alphabet.
+  [`${PROTOBUF}/wire/base64-encoding.js`, /(?<=function base64Decode\(base64Str\) \{)/g, "return Uint8Array.from(atob(base64Str), (c) => c.charCodeAt(0));"],
+  [`${PROTOBUF}/wire/base64-encoding.js`, /(?<=function base64Encode\(bytes, .*\{)/g, 'return btoa(Array.from(bytes, (b) => String.fromCharCode(b)).join(""));'],
+  // Every supported browser has TextDecoder, and TextEncoder with encodeInto.
+  [`${PROTOBUF}/wire/text-encoding.js`, /!globals\.TextEncoder \|\| !globals\.TextDecoder/g, "false"],
+  [`${PROTOBUF}/wire/text-encoding.js`, /emulateEncodeInto\(textEncoding\.encodeUtf8\.bind\(textEncoding\)\)/g, "undefined"],
   // The console uses no server-side rendering, custom elements or custom renderers.
   [`${SVELTE}/client/dom/hydration.js`, /export let (hydrating\w*) = false/g, "export const $1 = false"],
   [`${SVELTE}/client/dom/hydration.js`, /\thydrating\w* = value;/g, ""],
