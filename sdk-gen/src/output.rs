@@ -238,7 +238,7 @@ fn is_inside(path: &str) -> bool {
 
 fn is_generated(text: &str) -> bool {
     let end = text.char_indices().map(|(index, _)| index).take_while(|i| *i < MARK_WITHIN).last();
-    text[..end.map_or(0, |end| end)].contains(MARK)
+    text[..end.unwrap_or(0)].contains(MARK)
 }
 
 fn read(path: &Path) -> Result<Option<String>, Error> {

@@ -5,7 +5,7 @@ use std::{
     sync::Mutex,
 };
 
-use rand::Rng as _;
+use rand::RngExt as _;
 
 /// The range to choose ports from. It is below the ephemeral range, from which the kernel picks the source ports of
 /// outgoing connections. Otherwise a client could get the port of a stopped node, and even connect to itself.

@@ -78,7 +78,6 @@ impl HttpRouter {
 
     /// Returns a future that closes all WebSockets once `closing` is cancelled, and completes when they are closed. The
     /// HTTP server's own shutdown does not include upgraded connections.
-    #[must_use]
     pub fn close_sockets_on(&self, closing: CancellationToken) -> BoxFuture<'static, ()> {
         let adapters = Arc::clone(&self.0);
         Box::pin(async move {

@@ -77,15 +77,15 @@ pub(crate) struct Segment {
 
 impl Record {
     pub(crate) fn seal(&self, cipher: &dyn Cipher) -> Result<Bytes, Error> {
-        let plain = postcard::to_stdvec(self).expect("plain data always encodes");
-        let compressed = [&[LZ4], &*lz4_flex::compress_prepend_size(&plain)].concat();
+        let plain = postcard::to_vec(self).expect("plain data always encodes");
+        let compressed = [&[LZ4], &*lz4_flex::block::compress_prepend_size(&plain)].concat();
         Ok(cipher.seal(ENCRYPTION_CONTEXT, compressed)?.into())
     }
 
     pub(crate) fn open(sealed: &[u8], cipher: &dyn Cipher) -> Result<Self, Error> {
         let opened = cipher.open(ENCRYPTION_CONTEXT, sealed.to_vec()).map_err(Error::Key)?;
         let compressed = opened.strip_prefix(&[LZ4]);
-        let plain = compressed.and_then(|it| lz4_flex::decompress_size_prepended(it).ok());
+        let plain = compressed.and_then(|it| lz4_flex::block::decompress_size_prepended(it).ok());
         let record = plain.and_then(|plain| postcard::from_bytes(&plain).ok());
         record.ok_or_else(|| Error::Damaged("a record cannot be decoded".into()))
     }
@@ -104,8 +104,8 @@ impl Segment {
     /// Returns the bytes of a segment, and its checksum.
     pub(crate) fn encode(header: &Header, records: &[Bytes]) -> (Bytes, u64) {
         let start = [MAGIC, &[FORMAT]].concat();
-        let mut bytes =
-            postcard::to_io(&(header, records), start).expect("plain data always encodes");
+        let mut bytes = postcard::serialize_with_flavor(&(header, records), start)
+            .expect("plain data always encodes");
         let checksum = xxh3_64(&bytes);
         bytes.extend(checksum.to_le_bytes());
         (bytes.into(), checksum)

@@ -104,7 +104,7 @@ impl LocalState {
 
     /// The file is not synced, because its loss only makes the node upload a new base.
     pub(crate) fn save_hashes(&self, at: SegmentId, hashes: &PageHashes) {
-        let mut bytes = postcard::to_stdvec(&(at, hashes)).expect("plain data always encodes");
+        let mut bytes = postcard::to_vec(&(at, hashes)).expect("plain data always encodes");
         bytes.extend(xxh3_64(&bytes).to_le_bytes());
         let path = self.directory.join(HASHES);
         let temporary = path.with_extension("new");

@@ -4,6 +4,7 @@
 pub(crate) mod codec;
 pub(crate) mod file;
 pub(crate) mod log_store;
+pub(crate) mod messages;
 pub(crate) mod network;
 mod snapshot_format;
 pub(crate) mod snapshot_store;

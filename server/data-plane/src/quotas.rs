@@ -175,17 +175,17 @@ impl Usage {
             self.admitted.fetch_add(1, Relaxed);
             let now = nanos(now);
             let charge = |filled| Some(part.pace.charge(filled, now));
-            let _always = self.filled.fetch_update(Relaxed, Relaxed, charge);
+            let _always = self.filled.try_update(Relaxed, Relaxed, charge);
         }
     }
 
     fn take(&self, part: &NodeShare, now: Tick, ahead: u64) -> Result<(), CallError> {
         let now = nanos(now);
         let take = |filled| part.pace.take(filled, now, ahead).ok();
-        if let Err(filled) = self.filled.fetch_update(Relaxed, Relaxed, take) {
+        if let Err(filled) = self.filled.try_update(Relaxed, Relaxed, take) {
             let wait = part.pace.take(filled, now, ahead).err().unwrap_or_default();
             let line_up = |turn| Some(part.pace.next_retry(turn, now + wait));
-            let turn = self.next_retry.fetch_update(Relaxed, Relaxed, line_up).unwrap_or_default();
+            let turn = self.next_retry.try_update(Relaxed, Relaxed, line_up).unwrap_or_default();
             let wait_ms =
                 part.pace.next_retry(turn, now + wait).saturating_sub(now).div_ceil(1_000_000);
             let limit = part.limits.calls_per_second.unwrap_or_default();

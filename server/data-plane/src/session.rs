@@ -118,11 +118,10 @@ impl SessionLink {
         // Turns that wait behind their own actor would use up a strict limit, while other actors could run.
         let limit = wanted.min(if self.info.strict_limit { 1 } else { self.available(priority) });
         let mut reserved = 0;
-        let update =
-            self.in_flight.fetch_update(Ordering::AcqRel, Ordering::Relaxed, |in_flight| {
-                reserved = credits.saturating_sub(in_flight).min(limit);
-                (reserved > 0).then_some(in_flight + reserved)
-            });
+        let update = self.in_flight.try_update(Ordering::AcqRel, Ordering::Relaxed, |in_flight| {
+            reserved = credits.saturating_sub(in_flight).min(limit);
+            (reserved > 0).then_some(in_flight + reserved)
+        });
         if update.is_err() {
             self.starved.store(true, Ordering::Release);
             return 0;
@@ -169,7 +168,7 @@ impl SessionLink {
     /// Counts a background run against the overtakes. Returns false if the session owed none.
     pub fn settle_overtakes(&self) -> bool {
         let settle = |count: u32| count.checked_sub(OVERTAKES_MAX);
-        self.overtakes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, settle).is_ok()
+        self.overtakes.try_update(Ordering::Relaxed, Ordering::Relaxed, settle).is_ok()
     }
 
     /// Records that reserved credits are used by background turns.
@@ -204,7 +203,7 @@ impl SessionLink {
 
     /// Releases reserved credits, because turns have completed or fewer were sent than reserved.
     pub fn release(&self, turns: u32) {
-        let _ = self.in_flight.fetch_update(Ordering::AcqRel, Ordering::Relaxed, |in_flight| {
+        let _ = self.in_flight.try_update(Ordering::AcqRel, Ordering::Relaxed, |in_flight| {
             Some(in_flight.saturating_sub(turns))
         });
     }

@@ -156,7 +156,7 @@ impl Bound {
     /// Returns a hash that changes when a field gets another meaning.
     pub(crate) fn fields_hash(&self) -> u64 {
         let fields: Vec<_> = self.fields.iter().map(|it| (&it.location, it.cast)).collect();
-        xxh3_64(&postcard::to_stdvec(&fields).unwrap_or_default())
+        xxh3_64(&postcard::to_vec(&fields).unwrap_or_default())
     }
 
     /// Returns the columns, and the terms of HAVING and ORDER BY.

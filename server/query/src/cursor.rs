@@ -74,7 +74,7 @@ impl CursorKeys {
 
     /// Seals a cursor for the query and the parameters that `scope` identifies.
     pub(crate) fn seal(&self, scope: &digest::Digest, cursor: &Cursor, is_legacy: bool) -> String {
-        let mut content = postcard::to_stdvec(cursor).unwrap_or_default();
+        let mut content = postcard::to_vec(cursor).unwrap_or_default();
         content.resize(content.len().next_multiple_of(PADDING_BYTES), 0);
         if is_legacy {
             let sealed = self.legacy.seal(scope.as_ref(), content);

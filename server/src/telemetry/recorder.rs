@@ -111,15 +111,15 @@ impl metrics::Recorder for Recorder {
     }
 
     fn register_counter(&self, key: &Key, _: &Metadata<'_>) -> Counter {
-        self.registry.get_or_create_counter(key, |it| Counter::from_arc(Arc::clone(it)))
+        self.registry.get_or_create_counter(key, |it| Counter::from_arc(it.clone()))
     }
 
     fn register_gauge(&self, key: &Key, _: &Metadata<'_>) -> Gauge {
-        self.registry.get_or_create_gauge(key, |it| Gauge::from_arc(Arc::clone(it)))
+        self.registry.get_or_create_gauge(key, |it| Gauge::from_arc(it.clone()))
     }
 
     fn register_histogram(&self, key: &Key, _: &Metadata<'_>) -> Histogram {
-        self.registry.get_or_create_histogram(key, |it| Histogram::from_arc(Arc::clone(it)))
+        self.registry.get_or_create_histogram(key, |it| Histogram::from_arc(it.clone()))
     }
 }
 

@@ -129,7 +129,8 @@ impl LiveStore {
 
     /// Enters for work that deletes rows without naming them. Returns `None` during a move, which could not follow it.
     async fn enter_to_clean_up(&self) -> Option<Entered> {
-        Some(self.enter_to_write().await).filter(|_| self.changes.load().is_none())
+        let entered = self.enter_to_write().await;
+        self.changes.load().is_none().then_some(entered)
     }
 
     /// Runs a write. `rows` describes the rows that it may change.

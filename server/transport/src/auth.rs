@@ -138,7 +138,6 @@ impl Authenticator {
     }
 
     /// Returns a future that resolves to an error when the caller loses the permission to keep its stream open.
-    #[must_use]
     pub fn until_revoked(&self, auth: AuthContext) -> BoxFuture<'static, CallError> {
         if !self.0.is_required {
             return Box::pin(std::future::pending());

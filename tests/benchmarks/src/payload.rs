@@ -3,7 +3,7 @@
 use bytes::{Bytes, BytesMut};
 use callboard_proto::types::v1::Payload;
 use callboard_types::Millis;
-use rand::{RngCore, SeedableRng, rngs::StdRng};
+use rand::{Rng, SeedableRng, rngs::StdRng};
 
 /// Size of every argument, reply and state.
 pub(crate) const PAYLOAD_BYTES: usize = 100;

@@ -9,7 +9,7 @@ use callboard_proto::{
     },
     types::v1::{ActorTypeDefinition, NodeAddress},
 };
-use rand::Rng;
+use rand::RngExt;
 use tokio::{
     sync::{mpsc, watch},
     task::JoinSet,

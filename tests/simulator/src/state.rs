@@ -16,8 +16,7 @@ pub(crate) fn adds(state: Option<&StateBlob>) -> Vec<u32> {
 /// Decodes a list of adds.
 #[must_use]
 pub(crate) fn decode(data: &[u8]) -> Vec<u32> {
-    let numbers = data.chunks_exact(4);
-    numbers.map(|it| u32::from_le_bytes([it[0], it[1], it[2], it[3]])).collect()
+    data.as_chunks().0.iter().copied().map(u32::from_le_bytes).collect()
 }
 
 /// Encodes a list of adds as a state.

@@ -16,7 +16,7 @@ use callboard_proto::{
     types::v1::ActorId,
 };
 use callboard_types::{CallError, Millis, Retry};
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use super::{
     CALL_TIMEOUT,

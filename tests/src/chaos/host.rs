@@ -5,7 +5,7 @@ use callboard_proto::{
     host::v1::Turn,
     types::v1::{ActorTypeDefinition, CallError, Durability, Payload, Retry},
 };
-use rand::Rng;
+use rand::RngExt;
 use serde_json::{Value, json};
 use tokio::signal::unix::{SignalKind, signal};
 

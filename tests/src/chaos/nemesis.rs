@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use tokio::sync::{Mutex, RwLock};
 
 use super::{
@@ -236,7 +236,7 @@ impl<'a> Nemesis<'a> {
 
     async fn two_members(&self, random: &mut StdRng) -> Result<(Port, Port), Error> {
         let members = self.members.read().await;
-        let two: Vec<Port> = members.choose_multiple(random, 2).copied().collect();
+        let two: Vec<Port> = members.sample(random, 2).copied().collect();
         match two.as_slice() {
             [one, other] if random.random_bool(0.5) => Ok((*one, *other)),
             [one, other] => Ok((*other, *one)),

@@ -3,7 +3,7 @@
 
 use std::{fmt, str::FromStr};
 
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::SliceRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::SliceRandom};
 
 /// The number of concurrent faults. Each track is a sequence of faults that runs in parallel with the others.
 pub const TRACKS: usize = 2;

@@ -13,7 +13,7 @@ use callboard_proto::control::v1::{
 };
 use callboard_transport::status;
 use callboard_types::{Millis, Retry};
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use serde_json::json;
 use tokio::{task::JoinSet, time::timeout};
 use tonic::transport::{Channel, Endpoint};

@@ -17,7 +17,7 @@ use callboard_proto::{
     types::v1::{ChannelSubscription, Deliver, Payload},
 };
 use callboard_types::Millis;
-use rand::{Rng, rngs::StdRng};
+use rand::{RngExt, rngs::StdRng};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 

@@ -1,6 +1,6 @@
 //! Tests that the checker detects violations. Each test corrupts a valid history in one way, at many random positions.
 
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use super::*;
 

@@ -16,7 +16,7 @@ use callboard_proto::{
     types::v1::ActorId,
 };
 use callboard_types::{CallError, Retry};
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use serde_json::{Value, json};
 
 use super::{

@@ -184,7 +184,7 @@ impl CheckArgs {
         let checked = tokio::select! {
             checked = checked => checked,
             ended = program.ended() => {
-                ended?;
+                let _exit_code = ended?;
                 let text = "the program ended before it had read the states; see its output above";
                 Err(Failure::new(Exit::Other, "COMMAND", text))
             }

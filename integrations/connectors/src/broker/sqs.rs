@@ -139,7 +139,7 @@ fn invalid(text: &str) -> Error {
 
 fn host_and_name(url: &str) -> Option<(&str, &str)> {
     let (host, path) = url.split_once("://")?.1.split_once('/')?;
-    Some((host, path.rsplit('/').next()?)).filter(|_| !url.contains(['@', '?', '#']))
+    (!url.contains(['@', '?', '#'])).then_some((host, path.rsplit('/').next()?))
 }
 
 /// Finds the region in the host name of a public, FIPS, VPC or legacy endpoint.

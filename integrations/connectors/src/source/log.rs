@@ -109,7 +109,7 @@ async fn report_offsets(task: &Task, open: &OpenLog) {
         sleep(LAG_INTERVAL).await;
         let offsets = task.monitor().status("").partitions.into_iter().filter_map(|(id, it)| {
             let (log, index) = Logs::split(id);
-            Some((index, it.offset?)).filter(|_| log == open.number)
+            (log == open.number).then_some((index, it.offset?))
         });
         let offsets: Vec<_> = offsets.collect();
         if offsets != reported {

@@ -44,7 +44,7 @@ impl<S> Route<S> {
     }
 
     fn checks_this_read(&self) -> bool {
-        self.reads_to_check.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1)).is_ok()
+        self.reads_to_check.try_update(Relaxed, Relaxed, |left| left.checked_sub(1)).is_ok()
     }
 }
 

@@ -90,7 +90,7 @@ pub(super) async fn call(
                     .await
                     .map(|it| run.result = RawValue::from_string(it).ok())
                     .err(),
-                false => Some(error).filter(|_| !is_of_wait),
+                false => (!is_of_wait).then_some(error),
             };
             run.error = error.map(|error| format!("{}: {}", error.reason(), error.message));
         }

@@ -11,7 +11,7 @@ use callboard_proto::peer::v1::{
 };
 use callboard_transport::{peer::PeerNode, status::to_status};
 use callboard_types::{CallError, ErrorKind, NodeId};
-use openraft::raft;
+use openraft::{async_runtime::watch::WatchReceiver, raft};
 use tonic::{Extensions, Request, Response, Status, Streaming};
 
 use crate::{
@@ -20,6 +20,7 @@ use crate::{
     propose::stopped,
     raft::{
         codec::{self, FORMAT},
+        messages::{AppendReply, Ballot},
         snapshot_store::SNAPSHOT_BYTES_MAX,
         types::{Proposal, Snapshot, SnapshotMeta, TypeConfig, Vote},
     },
@@ -123,17 +124,20 @@ impl RaftService for PeerService {
         let entries: raft::AppendEntriesRequest<TypeConfig> =
             codec::decode(&request.body).map_err(|_| malformed("the entries"))?;
         Self::check_term(member, &entries.vote)?;
-        let answer = member.proposer.raft.append_entries(entries).await.map_err(halted)?;
+        let last = entries.last_log_id();
+        let result = member.proposer.raft.append_entries(entries).await.map_err(halted)?;
+        let answer = AppendReply::new(&result, last);
         Ok(Response::new(AppendEntriesResponse { body: codec::encode(&answer).into() }))
     }
 
     async fn vote(&self, request: Request<VoteRequest>) -> Result<Response<VoteResponse>, Status> {
         let (_, extensions, request) = request.into_parts();
         let (_, member) = check(&self.0, request.envelope.as_ref(), &extensions)?;
-        let ballot: raft::VoteRequest<TypeConfig> =
-            codec::decode(&request.body).map_err(|_| malformed("the vote"))?;
+        let ballot: Ballot = codec::decode(&request.body).map_err(|_| malformed("the vote"))?;
         Self::check_term(member, &ballot.vote)?;
         let raft = &member.proposer.raft;
+        let own = raft.metrics().borrow_watched().vote;
+        let ballot = ballot.into_request(own);
         let answer =
             if request.pre_vote { raft.pre_vote(ballot).await } else { raft.vote(ballot).await };
         let body = codec::encode(&answer.map_err(halted)?).into();

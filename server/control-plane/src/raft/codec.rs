@@ -40,7 +40,7 @@ pub(crate) fn encode<T: Serialize>(value: &T) -> Vec<u8> {
 
 /// Encodes a value like [`encode`], with the given format number.
 pub(crate) fn encode_format<T: Serialize>(format: u8, value: &T) -> Vec<u8> {
-    postcard::to_extend(value, vec![format]).expect("values in memory always encode")
+    postcard::serialize_with_flavor(value, vec![format]).expect("values in memory always encode")
 }
 
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {

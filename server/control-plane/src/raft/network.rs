@@ -20,6 +20,7 @@ use tonic::{Code, Status};
 
 use super::{
     codec,
+    messages::{AppendReply, Ballot},
     snapshot_store::{CHUNK_BYTES, SnapshotBytes},
     types::{Snapshot, TypeConfig, Vote},
 };
@@ -73,7 +74,7 @@ impl Peer {
         option: RPCOption,
     ) -> Result<raft::VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let mut client = self.client()?;
-        let body = codec::encode(request).into();
+        let body = codec::encode(&Ballot::new(request)).into();
         let request = VoteRequest { envelope: self.envelope(), body, pre_vote };
         let answer = await_response(option.hard_ttl(), client.vote(request)).await?;
         Ok(codec::decode(&answer.body).map_err(decode_error)?)
@@ -132,14 +133,15 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         &mut self,
         request: raft::AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<raft::AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Result<raft::AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         let mut client = self.client()?;
         let body = codec::encode(&request);
         let transfer = APPEND_TIME_PER_BYTE * u32::try_from(body.len()).unwrap_or(u32::MAX);
         let timeout = option.hard_ttl().max(APPEND_TIMEOUT_MIN) + transfer;
-        let request = AppendEntriesRequest { envelope: self.envelope(), body: body.into() };
-        let answer = await_response(timeout, client.append_entries(request)).await?;
-        Ok(codec::decode(&answer.body).map_err(decode_error)?)
+        let message = AppendEntriesRequest { envelope: self.envelope(), body: body.into() };
+        let answer = await_response(timeout, client.append_entries(message)).await?;
+        let reply: AppendReply = codec::decode(&answer.body).map_err(decode_error)?;
+        Ok(reply.into_result(&request).map_err(decode_error)?)
     }
 
     async fn vote(

@@ -171,7 +171,7 @@ mod tests {
         let stored = [&[11, 1, 7][..], encoded].concat();
         let machine = from_sections(vec![postcard::from_bytes(&stored).unwrap()]);
         assert_eq!(machine.queries[&7].features, features);
-        assert_eq!(postcard::to_stdvec(&into_sections(machine).pop().unwrap()).unwrap(), stored);
+        assert_eq!(postcard::to_vec(&into_sections(machine).pop().unwrap()).unwrap(), stored);
 
         let command = SetQueries::command(7, TypeQueries { features, ..TypeQueries::default() });
         let proposal = Proposal::new(&command);

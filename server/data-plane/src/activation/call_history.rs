@@ -138,7 +138,8 @@ impl RecentCalls {
 
     pub(crate) fn encode(&self, row: Vec<u8>) -> Vec<u8> {
         let header = (self.bounds, self.records.len());
-        let mut row = postcard::to_extend(&header, row).expect("plain data always encodes");
+        let mut row =
+            postcard::serialize_with_flavor(&header, row).expect("plain data always encodes");
         row.extend_from_slice(&self.records);
         row
     }
@@ -167,7 +168,7 @@ impl RecentCalls {
             self.bounds.first = self.bounds.last;
         }
         let records = std::mem::take(&mut self.records);
-        self.records = postcard::to_extend(&Versioned::First(record), records)
+        self.records = postcard::serialize_with_flavor(&Versioned::First(record), records)
             .expect("plain data always encodes");
         if self.records.len() >= PACK_BYTES {
             self.close_pack();
@@ -243,7 +244,7 @@ mod tests {
             assert_eq!(RecordedId::of(text).text(), text);
         }
         let stored = [1, 0, 0, 0, 10, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1];
-        assert_eq!(postcard::to_stdvec(&RecordedId::of(uuid)).unwrap(), stored);
+        assert_eq!(postcard::to_vec(&RecordedId::of(uuid)).unwrap(), stored);
     }
 
     #[test]

@@ -104,7 +104,8 @@ impl DeliveryMarkers {
     /// Appends the markers to a row.
     pub fn append_to(&self, row: &mut Vec<u8>) {
         row.reserve(size_of_val(self.0.as_slice()));
-        postcard::to_io(self.0.as_slice(), row).expect("plain data always encodes");
+        *row = postcard::serialize_with_flavor(self.0.as_slice(), std::mem::take(row))
+            .expect("plain data always encodes");
     }
 
     /// Returns true if there are no markers.

@@ -37,7 +37,7 @@ pub fn encode(call: &Call) -> Bytes {
         caller: caller
             .map(|id| (id.system.to_string(), id.actor_type.to_string(), id.key.to_string())),
     };
-    postcard::to_stdvec(&record).expect("plain data always encodes").into()
+    postcard::to_vec(&record).expect("plain data always encodes").into()
 }
 
 /// Decodes an accepted call.

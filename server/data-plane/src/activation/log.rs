@@ -192,12 +192,14 @@ pub(crate) fn encode_entry(Payload { content_type, type_url, data }: Payload) ->
         return encode_json(data);
     }
     let record = EntryRecord::Other { content_type, type_url, data };
-    postcard::to_stdvec(&record).expect("plain data always encodes").into()
+    postcard::to_vec(&record).expect("plain data always encodes").into()
 }
 
 pub(crate) fn encode_json(data: Bytes) -> Bytes {
     let buffer = Vec::with_capacity(data.len() + 8);
-    postcard::to_extend(&EntryRecord::Json(data), buffer).expect("plain data always encodes").into()
+    postcard::serialize_with_flavor(&EntryRecord::Json(data), buffer)
+        .expect("plain data always encodes")
+        .into()
 }
 
 /// Decodes a stored entry.
@@ -255,6 +257,6 @@ mod tests {
         assert_eq!(encoded, [&b"\x00\x017"[..], b"\x01\x01c\x01t\x017"]);
         let mut log = ActorLog::default();
         encoded.into_iter().for_each(|data| log.append(Millis(3), data, 1));
-        assert_eq!(postcard::to_stdvec(&log), Ok(vec![1, 2, 6]));
+        assert_eq!(postcard::to_vec(&log), Ok(vec![1, 2, 6]));
     }
 }

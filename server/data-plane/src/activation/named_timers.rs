@@ -80,7 +80,7 @@ impl NamedTimers {
     pub fn append_to(&self, row: &mut Vec<u8>) {
         let empty = BTreeMap::new();
         let by_name = self.0.as_ref().map_or(&empty, |timers| &timers.by_name);
-        row.extend(postcard::to_stdvec(by_name).expect("plain data always encodes"));
+        row.extend(postcard::to_vec(by_name).expect("plain data always encodes"));
     }
 
     /// Returns true if no timer is set.

@@ -137,7 +137,7 @@ pub const WITHDRAW_ACTION: &str = "$withdraw";
 /// Builds a call that deletes the outbox row with this sequence number and due time.
 #[must_use]
 pub fn withdraw_call(row: (u64, Millis), own_id: String, now: (Tick, Millis), to: ReplyTo) -> Call {
-    let row = octets(postcard::to_stdvec(&row).expect("plain data always encodes"));
+    let row = octets(postcard::to_vec(&row).expect("plain data always encodes"));
     Call {
         action: WITHDRAW_ACTION.to_owned(),
         ..AdminOperation::Checkpoint.call(row, own_id, now, to)
@@ -211,7 +211,7 @@ impl PastState {
             .map(|state| (state.content_type.clone(), state.type_url.clone(), state.data.clone()));
         let stored =
             PastStateRecord::V1 { revision: self.revision.0, state, tags: self.tags.clone() };
-        octets(postcard::to_stdvec(&stored).expect("plain data always encodes"))
+        octets(postcard::to_vec(&stored).expect("plain data always encodes"))
     }
 
     /// Decodes the argument of a restore or import call.

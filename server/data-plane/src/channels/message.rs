@@ -134,7 +134,7 @@ impl Publication {
                 .map(|id| (id.system.to_string(), id.actor_type.to_string(), id.key.to_string())),
             published_at: self.published_at,
         };
-        postcard::to_stdvec(&record).expect("plain data always encodes").into()
+        postcard::to_vec(&record).expect("plain data always encodes").into()
     }
 
     /// Decodes a message from a row of a shard in this system.

@@ -32,8 +32,7 @@ enum ConfirmRecord {
 /// Builds the one-way call that confirms deliveries to their target.
 #[must_use]
 pub fn call(confirmed: Vec<Confirmation>, now: Tick) -> Call {
-    let data =
-        postcard::to_stdvec(&ConfirmRecord::V1(confirmed)).expect("plain data always encodes");
+    let data = postcard::to_vec(&ConfirmRecord::V1(confirmed)).expect("plain data always encodes");
     let argument = Payload {
         content_type: "application/octet-stream".to_owned(),
         data: data.into(),

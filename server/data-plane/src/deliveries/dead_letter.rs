@@ -51,7 +51,7 @@ impl DeadLetterBody {
             Origin::Turn => DeadLetterRecord::V1 { item, error, attempts, due_at },
             origin => DeadLetterRecord::V2 { item, error, attempts, due_at, origin },
         };
-        postcard::to_stdvec(&stored).expect("plain data always encodes").into()
+        postcard::to_vec(&stored).expect("plain data always encodes").into()
     }
 
     /// Decodes a dead letter from its row.

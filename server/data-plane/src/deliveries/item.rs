@@ -139,7 +139,7 @@ impl Item {
             },
         };
         let row = Vec::with_capacity(self.size());
-        postcard::to_extend(&written, row).expect("plain data always encodes").into()
+        postcard::serialize_with_flavor(&written, row).expect("plain data always encodes").into()
     }
 
     /// Decodes the item of a row.
@@ -347,9 +347,9 @@ mod tests {
             metadata: metadata(),
         };
         // Earlier releases encoded the bytes one by one.
-        assert_eq!(postcard::to_stdvec(&bytes), postcard::to_stdvec(&parts().2));
+        assert_eq!(postcard::to_vec(&bytes), postcard::to_vec(&parts().2));
         for earlier in [call, broadcast] {
-            let row = postcard::to_stdvec(&earlier).expect("plain data always encodes");
+            let row = postcard::to_vec(&earlier).expect("plain data always encodes");
             let item = Item::decode(&row).expect("readable");
             assert_eq!(item.encode(), row);
         }

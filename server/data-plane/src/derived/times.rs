@@ -38,7 +38,7 @@ impl Times {
         let mut stored = Vec::with_capacity(tags.len() + NO_TAGS.len() + TIMES_BYTES_MAX);
         stored.extend(if tags.is_empty() { NO_TAGS } else { tags });
         let times = (self.created, self.updated);
-        postcard::to_extend(&times, stored).expect("plain data always encodes").into()
+        postcard::serialize_with_flavor(&times, stored).expect("plain data always encodes").into()
     }
 }
 

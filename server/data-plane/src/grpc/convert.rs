@@ -41,7 +41,7 @@ pub(super) fn tags_from_proto(tags: HashMap<String, String>) -> Bytes {
     }
     let mut pairs: Vec<(String, String)> = tags.into_iter().collect();
     pairs.sort();
-    postcard::to_stdvec(&pairs).expect("plain data always encodes").into()
+    postcard::to_vec(&pairs).expect("plain data always encodes").into()
 }
 
 /// Converts a host's turn result, and generates the request ids of its side effects. A result without an outcome

@@ -108,7 +108,7 @@ impl LiveTrace {
     pub fn admit(&self, now: Tick) -> bool {
         let price = SECOND_US / u64::from(self.asked.rate);
         let pay = |until: u64| Some(until.max(now.0) + price).filter(|at| *at <= now.0 + SECOND_US);
-        let admitted = self.paid_until.fetch_update(Relaxed, Relaxed, pay).is_ok();
+        let admitted = self.paid_until.try_update(Relaxed, Relaxed, pay).is_ok();
         if !admitted {
             self.dropped.fetch_add(1, Relaxed);
         }
@@ -121,7 +121,7 @@ impl LiveTrace {
             self.dropped.fetch_add(1, Relaxed);
             return;
         };
-        if self.left.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1)).is_ok() {
+        if self.left.try_update(Relaxed, Relaxed, |left| left.checked_sub(1)).is_ok() {
             place.send(turn);
         }
     }

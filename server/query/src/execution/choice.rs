@@ -53,7 +53,7 @@ impl Choice {
                 // Without an index, a range is one key.
                 Some((None, _)) => self.feed(1),
                 None => {
-                    self.best = Some((position, entries)).filter(|_| entries < limit).or(self.best);
+                    self.best = (entries < limit).then_some((position, entries)).or(self.best);
                     self.waiting.pop();
                     self.counted = (0, 0);
                 }

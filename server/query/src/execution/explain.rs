@@ -56,7 +56,7 @@ pub(super) fn json(prepared: &Prepared, plan: &Plan, scanned: u64) -> String {
 /// Returns the type of the actors whose keys a column holds.
 fn key_type(prepared: &Prepared, term: Term) -> Option<&str> {
     let bound = &prepared.bound;
-    let field = Some(&bound.fields[term.slot]).filter(|_| term.function.is_none())?;
+    let field = term.function.is_none().then(|| &bound.fields[term.slot])?;
     // The column `watchers` holds the keys of a join on `watchers[]`.
     let name = |field: &Field| field.path().to_string().trim_end_matches("[]").to_owned();
     let is_same = |key: &Field| key.derived == field.derived && name(key) == name(field);

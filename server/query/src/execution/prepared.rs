@@ -213,6 +213,6 @@ fn scope(table: &Table, query: &Query, parameters: &Parameters) -> digest::Diges
     };
     let values: Vec<_> = parameters.values().map(describe).collect();
     let encoded =
-        postcard::to_stdvec(&(&table.name, &query.statement.text, values)).unwrap_or_default();
+        postcard::to_vec(&(&table.name, &query.statement.text, values)).unwrap_or_default();
     digest::digest(&digest::SHA256, &encoded)
 }

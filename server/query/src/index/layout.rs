@@ -87,7 +87,7 @@ pub fn next_index_layouts(
                 .filter(|(known, cast, _)| cast.target() != known.stored_type)
                 .map(|(_, cast, _)| *cast);
         }
-        postcard::to_stdvec(&Layout::V1(fields)).map_err(|error| invalid_query(error.to_string()))
+        postcard::to_vec(&Layout::V1(fields)).map_err(|error| invalid_query(error.to_string()))
     };
     parsed.into_iter().map(encode).collect()
 }

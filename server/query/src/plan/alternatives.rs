@@ -77,7 +77,7 @@ fn union(table: &Table, needs: &Needs<'_>, any: &Filter, is_usable: IsUsable<'_>
         union.interest.topics.extend(interest.topics);
     }
     let ranges: usize = union.sources.iter().map(|it| it.ranges.len()).sum();
-    Some(union).filter(|_| ranges <= 2 * RANGES_MAX)
+    (ranges <= 2 * RANGES_MAX).then_some(union)
 }
 
 /// Rewrites a filter as alternatives, each of which is a list of conditions without `OR`. Returns `None` if there are too

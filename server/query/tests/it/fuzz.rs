@@ -49,7 +49,7 @@ fn text(random: &mut StdRng, words: &[&'static str]) -> String {
     for _ in 0..*[0, 1, 1, 2, 30].choose(random).unwrap() {
         let at = random.random_range(0..=tokens.len());
         let count = random.random_range(0..3);
-        tokens.splice(at..tokens.len().min(at + 1), words.choose_multiple(random, count).copied());
+        tokens.splice(at..tokens.len().min(at + 1), words.sample(random, count).copied());
     }
     let mut chars: Vec<_> = tokens.join(" ").chars().collect();
     match random.random_range(0..6) {

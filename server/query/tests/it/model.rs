@@ -224,7 +224,7 @@ fn query(random: &mut StdRng, actors: &Actors, sees_all: bool) -> (String, Vec<V
         _ => {
             let count = pick(random, &[1, 1, 2, 3]);
             let limit = pick(random, &[0, 1, 7, 99, 99, 99, 99]);
-            let fields: Vec<_> = ["a", "b", "n", "_key"].choose_multiple(random, count).collect();
+            let fields: Vec<_> = ["a", "b", "n", "_key"].sample(random, count).collect();
             let mut order: Vec<_> = fields
                 .into_iter()
                 .map(|it| {
@@ -263,8 +263,7 @@ fn random_store(random: &mut StdRng) -> (Store, Actors) {
     store.sees_all = random.random();
     for _ in 0..pick(random, &[3, 8]) {
         let count = random.random_range(1..4);
-        let fields: Vec<_> =
-            ["a", "b", "n", "l[]", "_key"].choose_multiple(random, count).collect();
+        let fields: Vec<_> = ["a", "b", "n", "l[]", "_key"].sample(random, count).collect();
         let fields = fields.iter().map(|it| {
             format!("{it} {}", pick(random, &["", "desc", "plaintext", "desc plaintext"]))
         });

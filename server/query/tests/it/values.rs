@@ -174,7 +174,7 @@ fn strings_sort_by_code_point_and_are_never_code() {
 #[test]
 fn bare_states_tags_and_versions() {
     let mut store = Store::new(&["_state", "_state[]", "_tags.region", "v"]);
-    let tags = postcard::to_stdvec(&vec![("region", "eu")]).unwrap();
+    let tags = postcard::to_vec(&vec![("region", "eu")]).unwrap();
     let tagged = Actor { tags, content_type: "application/json; version=2", ..Actor::json(" 7\n") };
     let deep = format!("{{\"v\":1,\"w\":{}{}}}", "[".repeat(50_000), "]".repeat(50_000));
     store.fill([("a", tagged), ("b", Actor::json("[7]")), ("c", Actor::json(deep))]);

@@ -66,7 +66,7 @@ impl Snapshot {
         let mut stored = self.connection.rows(&select_all(&table), &kinds);
         while let Some(rows) = next_rows(&mut stored).await? {
             piece.rows = rows;
-            let encoded = postcard::to_stdvec(&piece).expect("plain data always encodes");
+            let encoded = postcard::to_vec(&piece).expect("plain data always encodes");
             to.send(encoded).await.map_err(failed)?;
         }
         Ok(())

@@ -96,7 +96,7 @@ impl Changes {
 
     pub(super) fn on_copied(&self, count: usize) {
         let reduce = |pending| (pending <= CHANGES_MAX).then(|| pending - count);
-        let _over_limit = self.pending.fetch_update(Relaxed, Relaxed, reduce);
+        let _over_limit = self.pending.try_update(Relaxed, Relaxed, reduce);
     }
 
     fn rows(&self) -> MutexGuard<'_, RowSet> {
@@ -164,7 +164,7 @@ impl RowSet {
             self.0.entry(Shape { table: rows.table, index: rows.index, columns }).or_default();
         for at in 0..rows.len() {
             let key = Vec::from_iter(found_by.iter().map(|(column, _)| owned(column.cells[at])));
-            keys.insert(postcard::to_stdvec(&key).expect("plain data always encodes").into());
+            keys.insert(postcard::to_vec(&key).expect("plain data always encodes").into());
         }
     }
 

@@ -34,7 +34,7 @@ impl Digest {
             while let Some(rows) = next_rows(&mut stored).await? {
                 for row in &rows {
                     encoded.clear();
-                    postcard::to_io(row, &mut encoded).map_err(failed)?;
+                    encoded = postcard::serialize_with_flavor(row, encoded).map_err(failed)?;
                     digest.sum = digest.sum.wrapping_add(xxh3_128(&encoded));
                 }
                 digest.rows += rows.len() as u64;

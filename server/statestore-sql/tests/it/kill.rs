@@ -22,7 +22,7 @@ const FOLDER: &str = "CALLBOARD_TEST_STORE_FOLDER";
 async fn the_process_that_is_killed() {
     let dir = std::env::var_os(FOLDER).expect("started by a parent");
     let store = open(Path::new(&dir)).await;
-    for previous in revision(&store, "a").await.. {
+    for previous in revision(&store, "a").await..u64::MAX {
         commit(
             &store,
             vec![sending("a", previous, previous + 1), turn("b", previous, &[9; 3_000])],

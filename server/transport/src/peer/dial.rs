@@ -387,7 +387,7 @@ pub(super) fn token_of(value: &HeaderValue) -> Option<Digest> {
     if digits.len() != 2 * token.len() {
         return None;
     }
-    for (byte, pair) in token.iter_mut().zip(digits.chunks_exact(2)) {
+    for (byte, pair) in token.iter_mut().zip(digits.as_chunks::<2>().0) {
         *byte = u8::from_str_radix(str::from_utf8(pair).ok()?, 16).ok()?;
     }
     Some(token)

@@ -59,7 +59,7 @@ impl Sizing {
         let join = world.join(last)?;
         let (renewals_per_second, raft_messages_per_second) = world.leader_traffic();
         let shards = owners(world.metadata()).count();
-        let snapshot_bytes = snapshot_bytes(world.metadata()).map_err(|error| error.to_string())?;
+        let snapshot_bytes = snapshot_bytes(world.metadata());
         let follower = usize::from(world.leader() == 0);
         let follower_failure = world.fail(follower)?;
         world.join(follower)?;
@@ -165,10 +165,11 @@ fn owners(machine: &Machine) -> impl Iterator<Item = NodeId> {
 }
 
 /// Encodes the parts of a snapshot that grow with the cluster, in the snapshot's encoding.
-fn snapshot_bytes(machine: &Machine) -> postcard::Result<usize> {
+fn snapshot_bytes(machine: &Machine) -> usize {
     /// A typical member: a UUID, two IPv4 addresses with ports, a random incarnation id and a few small numbers.
     const MEMBER_BYTES: usize = 90;
     let types: Vec<_> = machine.types().map(|it| (it.id, &it.definition, &*it.shards)).collect();
     let hosted: Vec<_> = machine.eligibility().collect();
-    Ok(postcard::to_stdvec(&(types, hosted))?.len() + machine.members().count() * MEMBER_BYTES)
+    let bytes = postcard::serialized_size(&(types, hosted)).expect("plain data always encodes");
+    bytes + machine.members().count() * MEMBER_BYTES
 }

@@ -12,7 +12,7 @@ use std::{
 use bytes::Bytes;
 use callboard_proto::{gateway::v1::GetStateRequest, types::v1::ActorId};
 use callboard_types::CallError;
-use rand::{Rng, rngs::StdRng};
+use rand::{RngExt, rngs::StdRng};
 
 use crate::{
     chaos::{Error, Options, history::Recorder, node},

@@ -1,6 +1,6 @@
 //! Tests that histories with one owner at a time pass, and that each kind of violation is detected.
 
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use super::*;
 

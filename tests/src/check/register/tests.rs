@@ -1,6 +1,6 @@
 //! Tests that histories of a correct register pass, and that each kind of violation is detected.
 
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use super::*;
 

@@ -81,7 +81,7 @@ async fn add(fleet: &Fleet, action: &str, amount: &str) -> Vec<String> {
     let mut totals = Vec::new();
     for key in 0..KEYS {
         let reply = client.invoke_with_retries(call("Counter", &format!("c{key}"), action, amount));
-        totals.push(text(&reply.await.expect("served")).to_owned());
+        totals.push(text(&reply.await.expect("served")));
     }
     totals
 }

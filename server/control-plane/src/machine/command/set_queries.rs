@@ -93,9 +93,8 @@ impl SetQueries {
 
     fn check_size(&self, machine: &Machine) -> Result<(), CallError> {
         let size = |queries: &TypeQueries| {
-            let tracking =
-                queries.tracking().map(|it| postcard::experimental::serialized_size(&it));
-            postcard::experimental::serialized_size(&(queries, &queries.features)).unwrap_or(0)
+            let tracking = queries.tracking().map(|it| postcard::serialized_size(&it));
+            postcard::serialized_size(&(queries, &queries.features)).unwrap_or(0)
                 + tracking.and_then(Result::ok).unwrap_or(0)
         };
         let type_bytes = size(&self.queries);
@@ -287,7 +286,7 @@ mod tests {
             b"\x02\x00\x01\x03\x01S\x01a\x01k\x01\x01f\x01\x01b\x01\x00\x00\x01\x01R",
             &[4, 5, 1],
         ];
-        assert_eq!(postcard::to_stdvec(&SetQueries::command(7, queries)), Ok(parts.concat()));
+        assert_eq!(postcard::to_vec(&SetQueries::command(7, queries)), Ok(parts.concat()));
     }
 
     fn tracked() -> TypeQueries {
@@ -321,7 +320,7 @@ mod tests {
             b"\x01\x02\x03\x01v\x01\x04\x01\x01\x02\x01\x01q\x02\x01\x05\x01\x06",
             b"\x01\x01\x00\x00\x00\x00\x00\x01\x01d",
         ];
-        assert_eq!(postcard::to_stdvec(&SetQueries::command(7, tracked())), Ok(parts.concat()));
+        assert_eq!(postcard::to_vec(&SetQueries::command(7, tracked())), Ok(parts.concat()));
     }
 
     #[test]
@@ -329,7 +328,7 @@ mod tests {
         let mut machine = machine();
         machine.apply(register(1, vec![TypeDefinition::new("A")]));
         let type_id = view(&machine, "A").id;
-        let sent = postcard::to_stdvec(&SetQueries::command(type_id, tracked())).unwrap();
+        let sent = postcard::to_vec(&SetQueries::command(type_id, tracked())).unwrap();
         machine.apply(postcard::from_bytes(&sent).unwrap()).outcome.unwrap();
         assert_eq!(*machine.queries[&type_id], tracked());
     }

@@ -161,7 +161,7 @@ impl Spec {
 
     /// Encodes the spec. The state machine stores specs in this compact form because it may hold a million schedules.
     pub(super) fn encode(&self) -> Vec<u8> {
-        postcard::to_stdvec(self).expect("values in memory always encode")
+        postcard::to_vec(self).expect("values in memory always encode")
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Self {

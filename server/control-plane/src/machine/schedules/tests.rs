@@ -234,9 +234,9 @@ fn the_size_estimate_of_a_change_includes_its_reply() {
     let pause = Change::Pause(named.clone());
     let trigger = Change::Trigger(ManualTrigger { schedule: named, request: 1 });
     for change in [Change::Create(large), pause, trigger] {
-        let asked = postcard::to_stdvec(&change).expect("encodes");
+        let asked = postcard::to_vec(&change).expect("encodes");
         let bytes = change.bytes();
-        let answer = postcard::to_stdvec(&cluster.change(0, change)).expect("encodes");
+        let answer = postcard::to_vec(&cluster.change(0, change)).expect("encodes");
         assert!(
             bytes >= asked.len() + answer.len(),
             "{bytes} < {} + {}",

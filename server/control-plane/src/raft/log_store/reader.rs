@@ -9,7 +9,7 @@ use std::{
 };
 
 use openraft::{OptionalSend, storage::RaftLogReader};
-use redb::ReadableDatabase;
+use redb::{ReadableDatabase, ReadableTable};
 
 use super::{LOG, Shared, decode};
 use crate::raft::types::{Entry, TypeConfig, Vote};
@@ -46,7 +46,8 @@ impl LogReader {
         let log = transaction.open_table(LOG).map_err(io::Error::other)?;
         let mut entries = Vec::new();
         let mut bytes_read = 0;
-        for row in log.range(range).map_err(io::Error::other)? {
+        let bounds = (range.start_bound().cloned(), range.end_bound().cloned());
+        for row in log.range(bounds).map_err(io::Error::other)? {
             let (index, bytes) = row.map_err(io::Error::other)?;
             // The tail takes precedence: the disk may still have the old content of an overwritten entry.
             if tail.first_key_value().is_some_and(|(first, _)| index.value() >= *first) {

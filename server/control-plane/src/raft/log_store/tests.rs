@@ -68,23 +68,23 @@ impl Disk {
 }
 
 impl StorageBackend for Disk {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, redb::BackendError> {
         Ok(self.0.content.lock().now.len() as u64)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), redb::BackendError> {
         let offset = usize::try_from(offset).expect("small");
         out.copy_from_slice(&self.0.content.lock().now[offset..offset + out.len()]);
         Ok(())
     }
 
-    fn set_len(&self, length: u64) -> io::Result<()> {
+    fn set_len(&self, length: u64) -> Result<(), redb::BackendError> {
         self.check()?;
         self.0.content.lock().now.resize(usize::try_from(length).expect("small"), 0);
         Ok(())
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), redb::BackendError> {
         self.check()?;
         let mut content = self.0.content.lock();
         content.synced = content.now.clone();
@@ -92,7 +92,7 @@ impl StorageBackend for Disk {
         Ok(())
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), redb::BackendError> {
         self.check()?;
         let offset = usize::try_from(offset).expect("small");
         let mut content = self.0.content.lock();

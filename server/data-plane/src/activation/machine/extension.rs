@@ -87,12 +87,12 @@ impl Extension {
         let inline = Vec::from_iter(self.log.inline().iter().map(|it| (it.at, &it.data)));
         let has_calls = !self.calls.is_unused();
         let encoded = match self.generations.is_unused() {
-            _ if has_calls || !inline.is_empty() => postcard::to_extend(
+            _ if has_calls || !inline.is_empty() => postcard::serialize_with_flavor(
                 &(self, &self.generations, inline),
                 Vec::with_capacity(INLINE_BYTES_MAX),
             ),
-            true => postcard::to_stdvec(self),
-            false => postcard::to_stdvec(&(self, &self.generations)),
+            true => postcard::to_vec(self),
+            false => postcard::to_vec(&(self, &self.generations)),
         };
         let encoded = encoded.expect("plain data always encodes");
         if has_calls { self.calls.encode(encoded) } else { encoded }

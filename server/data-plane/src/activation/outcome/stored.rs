@@ -122,7 +122,7 @@ impl StoredOutcome {
     }
 
     fn extras_as_outcome(&self) -> Option<Self> {
-        let data = postcard::to_stdvec(self.extras.as_ref()?).expect("plain data always encodes");
+        let data = postcard::to_vec(self.extras.as_ref()?).expect("plain data always encodes");
         Some(Self {
             request_id: format!("{EXTRAS_PREFIX}{}", self.request_id),
             fingerprint: 0,
@@ -198,7 +198,7 @@ pub(super) fn encode_front<'a>(
         entries.extend(outcome.extras_as_outcome().map(Cow::Owned));
     }
     let buffer = Vec::with_capacity(entries.iter().map(|outcome| outcome.size() + 8).sum());
-    postcard::to_io(&entries, buffer).expect("plain data always encodes")
+    postcard::serialize_with_flavor(&entries, buffer).expect("plain data always encodes")
 }
 
 /// Adds an outcome to the result of [`encode`]. That is the number of entries, followed by the entries.
@@ -211,10 +211,11 @@ pub(super) fn encode_appended(encoded: &[u8], outcome: &StoredOutcome) -> Vec<u8
     let extras = outcome.extras_as_outcome();
     let count = count + 1 + usize::from(extras.is_some());
     let buffer = Vec::with_capacity(encoded.len() + outcome.size() + 16);
-    let mut buffer = postcard::to_io(&count, buffer).expect("plain data always encodes");
+    let mut buffer =
+        postcard::serialize_with_flavor(&count, buffer).expect("plain data always encodes");
     buffer.extend_from_slice(entries);
     for entry in std::iter::once(outcome).chain(&extras) {
-        buffer = postcard::to_io(entry, buffer).expect("plain data always encodes");
+        buffer = postcard::serialize_with_flavor(entry, buffer).expect("plain data always encodes");
     }
     buffer
 }

@@ -160,7 +160,7 @@ fn a_row_with_reply_metadata_is_read_and_written_again_by_releases_that_know_non
     let earlier: Vec<(String, u64, Millis, u64, StoredResult)> =
         postcard::from_bytes(&outcomes.encode_row()).expect("the frozen encoding");
     assert_eq!((earlier[0].0.as_str(), &earlier[0].4), ("request-1", &attached.end));
-    let again = postcard::to_stdvec(&earlier).expect("encoded");
+    let again = postcard::to_vec(&earlier).expect("encoded");
     assert_eq!(decode(&again), Ok(vec![attached, outcome(2)]));
 }
 

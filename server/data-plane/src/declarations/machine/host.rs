@@ -40,5 +40,5 @@ impl HostRelease {
 }
 
 fn hash(value: &impl Serialize) -> u64 {
-    xxh3_64(&postcard::to_stdvec(value).expect("plain data always encodes"))
+    xxh3_64(&postcard::to_vec(value).expect("plain data always encodes"))
 }

@@ -77,7 +77,7 @@ pub(super) async fn import(
     };
     let import =
         LogImport { after: request.after, first, entries: times.into_iter().zip(values).collect() };
-    let argument = octets(postcard::to_stdvec(&import).expect("plain data always encodes"));
+    let argument = octets(postcard::to_vec(&import).expect("plain data always encodes"));
     let replies =
         actors.run_on_all(auth, AdminOperation::ImportLog, vec![(route, argument)]).await?;
     let position = replies.first().and_then(|reply| reply.payload.data.first_chunk());

@@ -34,7 +34,7 @@ impl Counts {
             return &mut self.actions[*place];
         }
         let name = if *counted < limits::ACTIONS_COUNTED_MAX { action } else { OTHER };
-        let place = *self.indexes.entry_ref(name).or_insert(self.actions.len());
+        let place = *self.indexes.entry(name.into()).or_insert(self.actions.len());
         if place == self.actions.len() {
             self.actions.push(ActionCounts::default());
             *counted += 1;

@@ -29,7 +29,7 @@ async fn the_process_that_is_killed() {
     let options = super::options(&url);
     let store = callboard_statestore_sql::SqlStore::open_shared(options).await.expect("open");
     store.claim(&[takeover(epoch)]).await.expect("claim");
-    for previous in revision(&store, "a").await.. {
+    for previous in revision(&store, "a").await..u64::MAX {
         let sent = sending("a", previous, previous + 1);
         let mut turns = vec![sent, turn("b", previous, &[9; 3_000])];
         turns.iter_mut().for_each(|turn| turn.epoch = Epoch(epoch));

@@ -134,7 +134,7 @@ fn a_turn_that_an_upgrade_interrupted_gets_the_answers_that_an_earlier_release_s
         ),
         extras: None,
     };
-    let outcomes = postcard::to_stdvec(&[&earlier][..]).expect("plain data always encodes").into();
+    let outcomes = postcard::to_vec(&[&earlier][..]).expect("plain data always encodes").into();
     let mut stage = Fixture::durable();
     stage.activation = Activation::new(env(&stage.definition, stage.now));
     stage.load(Some(ActorRecord { revision: Revision(1), outcomes, ..ActorRecord::default() }));
