@@ -5,7 +5,7 @@
 #
 # Every base image is a build argument, so you can use a private registry or a local image. Requires BuildKit.
 ARG BASE=debian:bookworm-slim
-ARG RUST_BASE=rust:1.95-bookworm
+ARG RUST_BASE=rust:1.100-bookworm
 ARG BINARY=source
 # The image that provides the CA bundle. It must contain the bundle or be able to install it with apt. Default: BASE.
 ARG CERTIFICATES_BASE=

@@ -12,7 +12,7 @@ x-image: &image
     args:
       BASE: ${CALLBOARD_BASE:-debian:bookworm-slim}
       CERTIFICATES_BASE: ${CALLBOARD_CERTIFICATES_BASE:-}
-      RUST_BASE: ${CALLBOARD_RUST_BASE:-rust:1.95-bookworm}
+      RUST_BASE: ${CALLBOARD_RUST_BASE:-rust:1.100-bookworm}
       BINARY: ${CALLBOARD_BINARY:-source}
       CALLBOARD_COMMIT: ${CALLBOARD_COMMIT:-}
   image: ${CALLBOARD_IMAGE:-callboard}
@@ -117,7 +117,7 @@ services:
       dockerfile: docker/hosts.Dockerfile
       target: typescript
       args:
-        NODE_BASE: ${CALLBOARD_NODE_BASE:-node:20-bookworm-slim}
+        NODE_BASE: ${CALLBOARD_NODE_BASE:-node:26-bookworm-slim}
         TYPESCRIPT: ${CALLBOARD_TYPESCRIPT:-typescript-source}
 
   python:
@@ -128,7 +128,7 @@ services:
       dockerfile: docker/hosts.Dockerfile
       target: python
       args:
-        PYTHON_BASE: ${CALLBOARD_PYTHON_BASE:-python:3.11-slim-bookworm}
+        PYTHON_BASE: ${CALLBOARD_PYTHON_BASE:-python:3.15-slim-bookworm}
         PYTHON: ${CALLBOARD_PYTHON:-python-source}
 
   java:
@@ -139,8 +139,8 @@ services:
       dockerfile: docker/hosts.Dockerfile
       target: java
       args:
-        MAVEN_BASE: ${CALLBOARD_MAVEN_BASE:-maven:3-eclipse-temurin-17}
-        JAVA_BASE: ${CALLBOARD_JAVA_BASE:-eclipse-temurin:17-jre}
+        MAVEN_BASE: ${CALLBOARD_MAVEN_BASE:-maven:3.10-eclipse-temurin-25}
+        JAVA_BASE: ${CALLBOARD_JAVA_BASE:-eclipse-temurin:25-jre}
         JAVA: ${CALLBOARD_JAVA:-java-source}
 
 volumes:

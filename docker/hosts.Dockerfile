@@ -4,10 +4,10 @@
 #
 # Each host is built from source by default. With TYPESCRIPT=typescript-given and so on, it uses the prebuilt files in
 # target/docker. Requires BuildKit.
-ARG NODE_BASE=node:20-bookworm-slim
-ARG PYTHON_BASE=python:3.11-slim-bookworm
-ARG MAVEN_BASE=maven:3-eclipse-temurin-17
-ARG JAVA_BASE=eclipse-temurin:17-jre
+ARG NODE_BASE=node:26-bookworm-slim
+ARG PYTHON_BASE=python:3.15-slim-bookworm
+ARG MAVEN_BASE=maven:3.10-eclipse-temurin-25
+ARG JAVA_BASE=eclipse-temurin:25-jre
 ARG TYPESCRIPT=typescript-source
 ARG PYTHON=python-source
 ARG JAVA=java-source

@@ -5,8 +5,6 @@ cd "$(dirname "$0")/../.."
 # shellcheck source=tests/scripts/report.sh
 source tests/scripts/report.sh
 
-# The conformance suite needs Node.js 22 or later.
-PATH=$(tests/scripts/tools.sh nodejs):$PATH
 tests/scripts/tools.sh node tests/mcp
 venv=$(tests/scripts/tools.sh venv mcp sdks/python tests/mcp/requirements.txt)
 cd tests/mcp

@@ -10,7 +10,7 @@ set -euo pipefail
 root=$(cd "$(dirname "$0")/../.." && pwd)
 cd "$root"
 target=${CARGO_TARGET_DIR:-$root/target}
-base_tar=$target/tools/docker-base.tar
+base_tar=$target/tools/docker-base-$({ node --version; python3 --version; java --version; } | cksum | cut -d' ' -f1).tar
 given=$root/target/docker
 
 fail() {
@@ -36,6 +36,14 @@ install_tools() {
   tests/scripts/tools.sh debian docker.io docker-compose debootstrap iptables iproute2
 }
 
+# copy_runtime TREE PROGRAM FOLDER NAME: copies an installation to /opt/NAME, and puts its program on the PATH.
+copy_runtime() {
+  cp -a "$(realpath "$3")" "$1/opt/$4"
+  ln -s "/opt/$4/bin/$2" "$1/usr/local/bin/$2"
+  echo "/opt/$4/lib" >"$1/etc/ld.so.conf.d/$4.conf"
+  chroot "$1" ldconfig
+}
+
 # Builds one base image that replaces the official images of PostgreSQL, Node, Python and Java.
 make_base() {
   [ -f "$base_tar" ] && return
@@ -44,16 +52,13 @@ make_base() {
   [ -n "$mirror" ] || fail "cannot build the base image: no Debian mirror is configured"
   mkdir -p "$target/tools"
   tree=$(mktemp -d "$target/docker-base.XXXXXX")
-  debootstrap --variant=minbase --include=postgresql,python3,ca-certificates,libstdc++6 bookworm "$tree" "$mirror" >"$target/debootstrap.log" ||
+  debootstrap --variant=minbase --include=postgresql,python3,ca-certificates,libstdc++6,libatomic1 bookworm "$tree" "$mirror" >"$target/debootstrap.log" ||
     fail "failed to build the base image; see $target/debootstrap.log"
-  # Configuring the Java package requires /proc.
-  cp /etc/resolv.conf "$tree/etc/resolv.conf"
-  mount --bind /proc "$tree/proc"
-  chroot "$tree" apt-get install -y -qq --no-install-recommends openjdk-17-jre-headless >>"$target/debootstrap.log" 2>&1 ||
-    { umount "$tree/proc"; fail "Java cannot be installed into the base image; see $target/debootstrap.log"; }
-  umount "$tree/proc"
   chroot "$tree" apt-get clean
+  # Debian's runtimes are older than the SDKs need, so the image gets those of this machine.
   cp -L "$(command -v node)" "$tree/usr/local/bin/node"
+  copy_runtime "$tree" python3 "$(python3 -c 'import sys; print(sys.base_prefix)')" python
+  copy_runtime "$tree" java "$(dirname "$(dirname "$(realpath "$(command -v java)")")")" java
   mkdir -p "$tree/var/lib/postgresql/data"
   chroot "$tree" chown postgres:postgres /var/lib/postgresql/data
   tar -C "$tree" -cf "$base_tar.new" . && mv "$base_tar.new" "$base_tar"

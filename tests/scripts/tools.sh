@@ -8,7 +8,6 @@
 #   tests/scripts/tools.sh mysql              the programs of MySQL 8, which Debian does not have; needs micromamba
 #   tests/scripts/tools.sh elixir             the programs of Elixir and Erlang; needs micromamba
 #   tests/scripts/tools.sh dotnet             the folder of the .NET SDK, for DOTNET_ROOT and the PATH; needs micromamba
-#   tests/scripts/tools.sh nodejs             the programs of a current Node.js; needs micromamba
 #   tests/scripts/tools.sh rabbitmq           the programs of RabbitMQ and Erlang; needs micromamba
 #   tests/scripts/tools.sh seaweedfs          the program of the S3 server SeaweedFS; needs micromamba
 #   tests/scripts/tools.sh kubernetes         the programs of Kubernetes, Helm and CoreDNS; needs micromamba
@@ -23,7 +22,6 @@ ELIXIR_VERSION=1.19.5
 DOTNET_VERSION=10.0.401
 KUBERNETES_VERSION=1.34.3
 ETCD_VERSION=3.4.16
-NODEJS_VERSION=24
 NATS_VERSION=v2.14.10
 RABBITMQ_VERSION=4.2.5
 SEAWEEDFS_VERSION=4.18
@@ -63,14 +61,14 @@ venv() {
   local name=$1
   shift
   local folder=$tools/venv-$name inputs
-  inputs=$(for path in "$@"; do
+  command -v python3 >/dev/null || fail "install Python 3.15 or newer"
+  inputs=$(python3 --version && for path in "$@"; do
     # Include the project path in the hash. An editable install points to its source directory, and several clones may
     # share one target directory.
     if [ -d "$path" ]; then realpath "$path" && cat "$path/pyproject.toml"; else cat "$path"; fi
   done | sha256sum)
   one_at_a_time "venv-$name"
   if [ ! -f "$folder/inputs" ] || [ "$(cat "$folder/inputs")" != "$inputs" ]; then
-    command -v python3 >/dev/null || fail "install Python 3.11 or newer"
     rm -rf "$folder"
     python3 -m venv "$folder"
     for path in "$@"; do
@@ -144,7 +142,6 @@ case ${1:-} in
   mysql) conda "mysql-$MYSQL_VERSION" bin/mysqld "mysql-server=$MYSQL_VERSION" "mysql-client=$MYSQL_VERSION" ;;
   elixir) conda "elixir-$ELIXIR_VERSION" bin/mix "elixir=$ELIXIR_VERSION" 'erlang>=27,<28' ;;
   dotnet) conda "dotnet-$DOTNET_VERSION" lib/dotnet/dotnet "dotnet-sdk=$DOTNET_VERSION" ;;
-  nodejs) conda "nodejs-$NODEJS_VERSION" bin/node "nodejs=$NODEJS_VERSION" ;;
   seaweedfs) conda "seaweedfs-$SEAWEEDFS_VERSION" bin/weed "seaweedfs=$SEAWEEDFS_VERSION" ;;
   rabbitmq) conda "rabbitmq-$RABBITMQ_VERSION" bin/erl "rabbitmq-server=$RABBITMQ_VERSION" 'erlang>=27,<28' ;;
   kubernetes)
@@ -156,5 +153,5 @@ case ${1:-} in
   nats) go_program nats-server github.com/nats-io/nats-server/v2 "$NATS_VERSION" ;;
   venv) [ $# -ge 3 ] || fail "usage: $0 venv NAME PATH..."; venv "${@:2}" ;;
   node) [ $# -eq 2 ] || fail "usage: $0 node FOLDER"; node "$2" >&2 ;;
-  *) fail "usage: $0 grpcurl | venv NAME PATH... | node FOLDER | debian PACKAGE... | mysql | elixir | dotnet | nodejs | rabbitmq | seaweedfs | kubernetes | etcd | nats | heavy-only WHAT" ;;
+  *) fail "usage: $0 grpcurl | venv NAME PATH... | node FOLDER | debian PACKAGE... | mysql | elixir | dotnet | rabbitmq | seaweedfs | kubernetes | etcd | nats | heavy-only WHAT" ;;
 esac
