@@ -236,5 +236,8 @@ def _validation_error(kind: Any, values: dict[str, Any]) -> Any:
 @functools.lru_cache(_COMBINED_CLASSES_MAX)
 def _combine(kind: Any, base: Any) -> Any:
     names = {"__qualname__": f"{base.__name__}.{kind.__name__}"}
+    if hasattr(kind, "from_exception_data"):
+        # That method calls the class with Pydantic's arguments, which `CallError` would reject.
+        names["__init__"] = kind.__init__
     bases = (kind,) if issubclass(kind, base) else (kind, base)
     return type(kind.__name__, (_Combined, *bases), names)
