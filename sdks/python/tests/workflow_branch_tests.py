@@ -211,5 +211,10 @@ async def a_worker_that_waits_for_a_queue_ends_without_an_error_in_the_log(
     async with served(server, idle_worker) as client:
         await idle_worker.ref(client, "r").run()
     gc.collect()
+    # Closing the coroutine cancels its future. That wakes the task, which then runs its callbacks.
+    await asyncio.sleep(0)
+    await asyncio.sleep(0)
+    gc.collect()
     assert [it() for it in workers] == [None]
     assert "destroyed" not in caplog.text
+    assert "never retrieved" not in caplog.text
