@@ -1,5 +1,6 @@
 """The inputs of children and restarts, skipped clean-ups, and the variables that an undo reads."""
 
+import ast
 import asyncio
 import contextlib
 import functools
@@ -10,12 +11,13 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from typing import Any
+from unittest.mock import Mock
 from zoneinfo import ZoneInfo
 
 import pytest
 from pydantic import BaseModel, PrivateAttr
 
-from callboard import ActorError, CallError, Code, RetryPolicy, Workflow, workflow
+from callboard import ActorError, CallError, Code, RetryPolicy, Workflow, skippedcleanups, workflow
 from callboard.testing import TestNode
 from real_node import warnings_of
 
@@ -231,6 +233,15 @@ async def restart_inside_try(wf: Workflow) -> None:
         await wf.shielded().step("unlock", str)
 
 
+async def restart_inside_try_star(wf: Workflow) -> None:
+    try:
+        await wf.restart(1)
+    except* KeyError:
+        pass
+    finally:
+        await wf.shielded().step("unlock", str)
+
+
 async def restart_inside_with(wf: Workflow) -> None:
     async def again() -> None:
         await wf.restart(1)
@@ -252,7 +263,8 @@ async def restart_after_the_cleanup(wf: Workflow) -> None:
 
 
 @pytest.mark.parametrize(
-    "body", [restart_inside_try, restart_inside_with, restart_after_the_cleanup]
+    "body",
+    [restart_inside_try, restart_inside_try_star, restart_inside_with, restart_after_the_cleanup],
 )
 async def a_cleanup_that_a_restart_skips_is_reported(body: Any) -> None:
     @workflow
@@ -266,3 +278,26 @@ async def a_cleanup_that_a_restart_skips_is_reported(body: Any) -> None:
         warnings = await warnings_of(run)
     expected = "STEP_NOT_AWAITED: the clean-up of the block at workflow_input_tests.py:"
     assert not warnings if body is restart_after_the_cleanup else warnings.startswith(expected)
+
+
+@pytest.mark.parametrize("error", [SystemError, RecursionError, MemoryError])
+async def a_failure_of_the_parser_does_not_block_a_restart(
+    error: type[Exception], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    @workflow
+    async def batch(wf: Workflow, number: int) -> int:
+        if number == 0:
+            await restart_inside_try(wf)
+        return number
+
+    parse = Mock(side_effect=error("AST constructor recursion depth mismatch"))
+    skippedcleanups._enclosing_blocks.cache_clear()
+    async with TestNode(batch) as node:
+        with monkeypatch.context() as patched:
+            patched.setattr(ast, "parse", parse)
+            assert await batch.ref(node.client, "a").run(0) == 1
+        assert parse.called
+        # The failure is not cached.
+        run = batch.ref(node.client, "b")
+        await run.run(0)
+        assert (await warnings_of(run)).startswith("STEP_NOT_AWAITED")

@@ -39,10 +39,13 @@ def _find(workflow: WorkflowDef[Any, Any], codec: Codec[Any], value: object) -> 
     if type(value) in PLAIN_TYPES or workflow.function is None or not isinstance(codec, JsonCodec):
         return None
     try:
-        decoded = codec.decode_text(codec.encode(value))
-    except Exception:  # The sender or the receiver gets this error.
+        return _compare(codec, value, _reads_unset(workflow.function.__module__))
+    except Exception:  # The sender or the receiver gets the error of a value that does not fit.
         return None
-    counts_unset = _reads_unset(workflow.function.__module__)
+
+
+def _compare(codec: JsonCodec[Any], value: object, counts_unset: bool) -> str | None:
+    decoded = codec.decode_text(codec.encode(value))
     for part, copy in _pairs(value, decoded):
         if loss := _lost_detail(part, copy, counts_unset):
             return loss

@@ -15,19 +15,30 @@ from .errorhandlers import is_of_sdk
 _CACHED_PLACES_MAX = 256
 _FUNCTIONS = (ast.AsyncFunctionDef, ast.FunctionDef, ast.Lambda)
 
+type _Block = ast.Try | ast.TryStar | ast.AsyncWith
+
 
 def check(handle_class: type, warn: Callable[[str, str], None]) -> None:
     """Warns if a caller of `restart` is inside a block that ends with an operation."""
+    try:
+        place = _find_block(handle_class)
+    except Exception:  # The parser can also fail for a valid file, with a SystemError for example.
+        return
+    if place is not None:
+        warn(
+            "STEP_NOT_AWAITED",
+            f"the clean-up of the block at {place} has not run, because a restart takes effect at "
+            "once; restart after that block",
+        )
+
+
+def _find_block(handle_class: type) -> str | None:
     for frame in _callers():
         file = frame.f_code.co_filename
         for block in _enclosing_blocks(file, frame.f_lineno):
             if _ends_with_operation(block, frame, handle_class):
-                warn(
-                    "STEP_NOT_AWAITED",
-                    f"the clean-up of the block at {os.path.basename(file)}:{block.lineno} has "
-                    "not run, because a restart takes effect at once; restart after that block",
-                )
-                return
+                return f"{os.path.basename(file)}:{block.lineno}"
+    return None
 
 
 def _callers() -> Iterator[FrameType]:
@@ -40,12 +51,12 @@ def _callers() -> Iterator[FrameType]:
 
 
 @functools.lru_cache(_CACHED_PLACES_MAX)
-def _enclosing_blocks(file: str, line: int) -> tuple[ast.Try | ast.AsyncWith, ...]:
+def _enclosing_blocks(file: str, line: int) -> tuple[_Block, ...]:
     try:
         tree = ast.parse("".join(linecache.getlines(file)))
     except SyntaxError, ValueError:  # The file has changed since it was imported.
         return ()
-    blocks: list[ast.Try | ast.AsyncWith] = []
+    blocks: list[_Block] = []
     # The walk visits outer nodes first.
     for node in ast.walk(tree):
         if not getattr(node, "lineno", line + 1) <= line <= getattr(node, "end_lineno", 0):
@@ -53,13 +64,15 @@ def _enclosing_blocks(file: str, line: int) -> tuple[ast.Try | ast.AsyncWith, ..
         if isinstance(node, _FUNCTIONS):
             blocks.clear()
         elif isinstance(node, ast.AsyncWith) or (
-            isinstance(node, ast.Try) and node.finalbody and line < node.finalbody[0].lineno
+            isinstance(node, (ast.Try, ast.TryStar))
+            and node.finalbody
+            and line < node.finalbody[0].lineno
         ):
             blocks.append(node)
     return tuple(blocks)
 
 
-def _ends_with_operation(block: ast.Try | ast.AsyncWith, frame: FrameType, handle: type) -> bool:
+def _ends_with_operation(block: _Block, frame: FrameType, handle: type) -> bool:
     if isinstance(block, ast.AsyncWith):
         parts = [part for item in block.items for part in ast.walk(item.context_expr)]
         names = (part.id for part in parts if isinstance(part, ast.Name))
