@@ -1,5 +1,7 @@
 """The clock, random values and files give a warning outside a step, and none inside one."""
 
+import asyncio
+import cProfile
 import hashlib
 import logging
 import os
@@ -15,7 +17,7 @@ from pathlib import Path
 
 import pytest
 
-from callboard import Workflow, nativecalls, workflow
+from callboard import Workflow, codemonitor, workflow
 from callboard.testing import TestNode
 from real_node import warnings_of
 
@@ -39,6 +41,10 @@ CALLS: dict[str, tuple[Callable[[], object], str]] = {
         lambda: datetime.now(UTC),
         "NATIVE_CLOCK: the function calls datetime.now",
     ),
+    "loop": (
+        lambda: asyncio.get_running_loop().time(),
+        "NATIVE_CLOCK: the function calls loop.time at workflow_native_call_tests.py",
+    ),
     "time": (lambda: time.time(), "NATIVE_CLOCK"),
     "default": (Booking, "NATIVE_RANDOM: the function calls uuid.uuid4"),
     "random": (lambda: random.random(), "NATIVE_RANDOM"),
@@ -46,6 +52,7 @@ CALLS: dict[str, tuple[Callable[[], object], str]] = {
     "token": (lambda: secrets.token_hex(), "NATIVE_RANDOM"),
     "folder": (lambda: tempfile.TemporaryDirectory().cleanup(), "FOREIGN_WAIT"),
     "file": (lambda: Path(os.devnull).read_bytes(), "FOREIGN_WAIT"),
+    "timeout": (lambda: asyncio.timeout(5), ""),
     "seeded": (lambda: random.Random(7).choice("ab"), ""),
     "derived": (lambda: uuid.uuid5(uuid.NAMESPACE_URL, "r"), ""),
     "measured": (lambda: time.perf_counter(), ""),
@@ -81,10 +88,37 @@ async def every_run_gets_its_warning_after_a_finding() -> None:
         time.time()
 
     async with TestNode(flow) as node:
-        for number in range(nativecalls.SAMPLE_SIZE + 2):
+        for number in range(102):
             run = flow.ref(node.client, str(number))
             await run.run()
         assert (await warnings_of(run)).startswith("NATIVE_CLOCK")
+
+
+@pytest.mark.parametrize("calls", [1, 2 * codemonitor.CALLS_MAX])
+async def a_late_call_is_noticed_under_a_profiler(calls: int) -> None:
+    @workflow
+    async def flow(wf: Workflow, _: None) -> None:
+        for number in range(calls):
+            str(number)
+        time.time()
+
+    async with TestNode(flow) as node:
+        run = flow.ref(node.client, "r")
+        with cProfile.Profile():
+            await run.run()
+        assert (await warnings_of(run)).startswith("NATIVE_CLOCK")
+
+
+async def a_call_with_changing_targets_is_noticed() -> None:
+    @workflow
+    async def flow(wf: Workflow, _: None) -> None:
+        for read in (time.monotonic, asyncio.get_running_loop().time):
+            read()
+
+    async with TestNode(flow) as node:
+        run = flow.ref(node.client, "r")
+        await run.run()
+        assert (await warnings_of(run)).startswith("NATIVE_CLOCK: the function calls loop.time")
 
 
 async def a_hash_that_a_step_updates_gives_a_warning() -> None:

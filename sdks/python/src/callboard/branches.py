@@ -12,10 +12,11 @@ from collections.abc import Callable
 from typing import Any, Protocol
 
 from . import foreignwaits
+from .codemonitor import RUNNING, Monitor
 from .foreignwaits import TOLERATED, ForeignWait
 from .losers import BranchTask, mark_lost
-from .nativecalls import NativeCalls
-from .receivers import Receivers
+from .ownobjects import OwnObjects
+from .receivers import Receivers, find_shared_roots
 from .stablesets import NumberedFuture
 from .unawaited import UnawaitedOperations
 from .workflowfailure import describe_unread, describe_unread_failure
@@ -51,17 +52,18 @@ class Observer(Protocol):
 class Branches:
     """The tasks of one execution. `loophooks` passes their calls of the event loop to it."""
 
-    def __init__(self, observer: Observer, native_calls: NativeCalls | None) -> None:
+    def __init__(self, observer: Observer) -> None:
         #: True while a callback of the function runs, or an event is handed over.
         self.is_running = False
         #: The foreign wait to whose end the function is reacting, if operations were pending.
         self.foreign_cause = ""
         self.receivers = Receivers()
+        self.own_objects = OwnObjects(find_shared_roots)
         self.unawaited = UnawaitedOperations()
         #: The errors of shielded operations that have ended the losers of `wf.race`.
         self.failed_cleanups: list[BaseException] = []
         self._observer: Observer | None = observer
-        self._native_calls = native_calls
+        self._monitor: Monitor | None = Monitor(observer.warn, self.own_objects)
         self._loop = asyncio.get_running_loop()
         self._context = contextvars.Context()
         self._ready: deque[_Callback] = deque()
@@ -98,7 +100,8 @@ class Branches:
     def close(self) -> None:
         """Leaves the remaining tasks to the event loop. Queued callbacks still run."""
         self._observer = None
-        self._native_calls = None
+        self._monitor = None
+        self.own_objects.clear()
         self.unawaited.clear()
         for task in self._tasks:
             task.allow_pending()
@@ -278,11 +281,11 @@ class Branches:
                 continue
             if self._is_race_decided and self.foreign_cause:
                 context.run(RACED.set, self.foreign_cause)
-            if self._native_calls is None:
+            RUNNING.monitor = self._monitor
+            try:
                 handle._run()
-            else:
-                with self._native_calls.watch():
-                    handle._run()
+            finally:
+                RUNNING.monitor = None
 
     def _hand_over(self) -> bool:
         """Hands over the next event. Returns False if there is none yet."""

@@ -10,9 +10,11 @@ from collections.abc import Callable, Iterable
 from datetime import date, timedelta
 from decimal import Decimal
 from pathlib import PurePath
-from types import CellType, FunctionType
+from types import CellType, FunctionType, MethodType
 from typing import Any
 from uuid import UUID
+
+from .ownobjects import OwnObjects
 
 #: These limits bound the work for each step.
 _ITEMS_MAX = 32
@@ -25,26 +27,47 @@ _SCALARS = (str, bytes, int, float, Decimal, UUID, date, timedelta, PurePath)
 Ownership = tuple[set[str], set[int]]
 
 
-def describe(step: str, body: object, find_ownership: Callable[[], Ownership]) -> str:
+def describe(
+    step: str, body: object, find_ownership: Callable[[], Ownership], own_objects: OwnObjects
+) -> str:
     """Returns the value for `StepOperation.captured`, which is empty without such values."""
+    try:
+        return _describe(step, body, functools.cache(find_ownership), own_objects)
+    except Exception:  # Reading an attribute can run the application's code.
+        return ""
+
+
+def _describe(
+    step: str, body: object, ownership: Callable[[], Ownership], own_objects: OwnObjects
+) -> str:
     variables = _variables(body)
     cells = cells_of(body)
-    ownership = functools.cache(find_ownership)
+    receiver = _receiver(body)
+    layouts: list[list[str]] = []
 
     def is_own(name: object, value: object) -> bool:
         own_cells, shared = ownership()
         return (name in own_cells or name not in cells) and id(value) not in shared
 
-    values = [
-        _Text(functools.partial(is_own, name)).of(value, _DEPTH_MAX)
-        for name, value in variables.items()
-    ]
+    def text(name: object) -> _Text:
+        return _Text(functools.partial(is_own, name), own_objects, layouts)
+
+    values = [text(name).of(value, _DEPTH_MAX) for name, value in variables.items()]
+    if receiver_text := text(None).of_object(receiver, _DEPTH_MAX):
+        values.append(receiver_text)
     # A deploy can shift numbered steps, so that a name gets another function.
     if any(map(str.isdigit, step)) and (function := getattr(body, "__name__", "")).isidentifier():
         values.append(function)
     # A deploy that adds a variable or a field must not count as a change of the values.
     shape = [(name, field_names(value)) for name, value in variables.items()]
-    return f"{_digest(shape)}:{_digest(values)}" if any(values) else ""
+    return f"{_digest([*shape, *layouts])}:{_digest(values)}" if any(values) else ""
+
+
+def _receiver(body: object) -> object:
+    """Returns the object of a bound method, or else the body, which may be a callable object."""
+    if isinstance(body, functools.partial):
+        return _receiver(body.func)
+    return body.__self__ if isinstance(body, MethodType) else body
 
 
 def is_own_function(body: Any) -> bool:
@@ -74,11 +97,16 @@ def _variables(body: Any) -> dict[Any, object]:
 class _Text:
     """Describes one variable. It leaves out the mutable objects that other runs may share."""
 
-    def __init__(self, is_own: Callable[[object], bool]) -> None:
+    def __init__(
+        self, is_own: Callable[[object], bool], own_objects: OwnObjects, layouts: list[list[str]]
+    ) -> None:
         self._is_own = is_own
+        self._own_objects = own_objects
+        #: Receives the attribute names of each described object, which belong to the shape.
+        self._layouts = layouts
         self._values_left = _VALUES_MAX
 
-    def of(self, value: Any, depth: int) -> str:
+    def of(self, value: Any, depth: int, is_in_object: bool = False) -> str:
         self._values_left -= 1
         if isinstance(value, enum.Enum):
             return str(value.name)
@@ -86,10 +114,24 @@ class _Text:
             return hex(value)
         if isinstance(value, _SCALARS):
             return f"={value!s}"
-        parts = _parts(value) if depth > 0 and self._values_left > 0 else None
+        if depth <= 0 or self._values_left <= 0:
+            return ""
+        # An object often holds a service, which can also be a dataclass.
+        is_container = isinstance(value, (tuple, list, dict))
+        if not is_container and (is_in_object or not field_names(value)):
+            return self.of_object(_receiver(value), depth)
+        parts = _parts(value)
         if parts is None or not (_is_immutable(value) or self._is_own(value)):
             return ""
-        return ",".join(self.of(part, depth - 1) for part in parts)
+        return ",".join(self.of(part, depth - 1, is_in_object) for part in parts)
+
+    def of_object(self, value: object, depth: int) -> str:
+        """Describes an instance of the application's class, if the function has created it."""
+        if not (data := self._own_objects.data_of(value)):
+            return ""
+        names = sorted(data)[:_ITEMS_MAX]
+        self._layouts.append(names)
+        return f"({','.join(self.of(data[name], depth - 1, True) for name in names)})"
 
 
 def _parts(value: Any) -> list[object] | None:

@@ -17,7 +17,6 @@ from .compensations import Compensations
 from .errors import PayloadError
 from .features import ATTEMPTS_MINOR
 from .losers import SignalWaits
-from .nativecalls import NativeCalls
 from .protocol.callboard.host.v1 import workflow_pb2 as pb
 from .protocol.callboard.host.v1.host_pb2 import Cancelled, Turn, TurnResult
 from .protocol.callboard.type.v1.type_pb2 import ActorId, Payload, RetryPolicy
@@ -81,9 +80,8 @@ class Execution:
         self._number = turn.execution.number
         self._ended = asyncio.Event()
         self._unwinding = asyncio.Event()
-        is_watched = definition.sample.includes_next() or turn.execution.always_replays
-        native_calls = NativeCalls(definition.sample, self.warn) if is_watched else None
-        self._branches = Branches(self, native_calls)
+        self._branches = Branches(self)
+        self.own_objects = self._branches.own_objects
         self.unawaited = self._branches.unawaited
         self.failed_cleanups = self._branches.failed_cleanups
         self._context = outside()

@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextvars import Context, copy_context
 from typing import Any
 
-from . import stablesets
+from . import codemonitor, stablesets
 from .branches import OWNER, Branches, outside
 from .racebranches import ENCLOSING
 from .workflowstep import STEP
@@ -30,6 +30,7 @@ def install(loop: asyncio.AbstractEventLoop) -> None:
     for name in vars(_Hooks):
         if not name.startswith("_"):
             setattr(loop, name, getattr(hooks, name))
+    codemonitor.install()
     stablesets.install(lambda: _owner(None) is not None)
     # Replacing `asyncio.wait` itself would miss the modules that have already imported it.
     _TASKS._wait = _wait

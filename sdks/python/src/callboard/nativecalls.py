@@ -1,29 +1,31 @@
 """Notices a workflow function that uses the clock, a random source or a file outside a step.
 
-The functions of `datetime` cannot be replaced, so a profile function watches the calls. It makes
-the function several times slower, and therefore watches only a sample of the executions.
+The functions of `datetime` cannot be replaced, so `codemonitor` watches the calls.
 """
 
-import contextlib
+import asyncio
 import os
 import random
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from datetime import date
-from types import FrameType
+from types import BuiltinFunctionType, FrameType, MethodType
 from typing import Any
 
 from .foreignwaits import TOLERATED, is_library, module_of
 
-#: A host watches this many executions of a workflow, and then one in this many.
-SAMPLE_SIZE = 100
-
 _CLOCK = ("NATIVE_CLOCK", "use wf.now, or read the clock in a step")
+_LOOP_CLOCK = ("NATIVE_CLOCK", "use wf.now for a deadline, or time.monotonic for a metric")
 _RANDOM = ("NATIVE_RANDOM", "generate the value in a step")
 _FILE = ("FOREIGN_WAIT", "use files only inside steps")
 #: `time.monotonic` and `time.perf_counter` are missing, because they usually only measure.
-_BUILT_INS = {time.time: _CLOCK, time.time_ns: _CLOCK, os.urandom: _RANDOM, open: _FILE}
+_BUILT_INS: dict[object, _Kind] = {
+    time.time: _CLOCK,
+    time.time_ns: _CLOCK,
+    os.urandom: _RANDOM,
+    open: _FILE,
+}
 _CLOCK_METHODS = ("now", "utcnow", "today")
 _UUIDS = ("uuid1", "uuid4", "uuid6", "uuid7")
 _PATH_METHODS = ("open", "read_text", "read_bytes", "write_text", "write_bytes", "iterdir")
@@ -32,94 +34,74 @@ _SHARED_RANDOM = vars(random)["_inst"]
 #: The modules that call the function and its branches. Others call its code to encode or to log.
 _CALLERS = ("callboard.execution", "callboard.workflows", "callboard.racebranches", "contextlib")
 
-_Kind = tuple[str, str]
+#: The reason of a warning, and its advice.
+type _Kind = tuple[str, str]
+type _Warn = Callable[[str, str], None]
 
 
-class Sample:
-    """Chooses the executions of one workflow that are watched."""
-
-    def __init__(self) -> None:
-        #: True once an execution has made such a call. Each further run then needs its warning.
-        self.has_finding = False
-        self._executions = 0
-
-    def includes_next(self) -> bool:
-        """Counts an execution."""
-        self._executions += 1
-        count = self._executions
-        return self.has_finding or count <= SAMPLE_SIZE or count % SAMPLE_SIZE == 0
-
-
-class NativeCalls:
-    """Watches one execution."""
-
-    def __init__(self, sample: Sample, warn: Callable[[str, str], None]) -> None:
-        self._sample = sample
-        self._warn = warn
-
-    @contextlib.contextmanager
-    def watch(self) -> Iterator[None]:
-        """Watches the calls of this thread, unless a profiler already does."""
-        if sys.getprofile() is not None:
-            yield
-            return
-        sys.setprofile(self._on_event)
-        try:
-            yield
-        finally:
-            sys.setprofile(None)
-
-    def _on_event(self, frame: FrameType, event: str, function: Any) -> None:
-        if event == "c_call":
-            if kind := _kind_of_built_in(function):
-                self._report(kind, function.__qualname__, frame)
-        elif event == "call" and (kind := _kind_of_function(frame)) and frame.f_back:
-            self._report(kind, f"{module_of(frame)}.{frame.f_code.co_name}", frame.f_back)
-
-    def _report(self, kind: _Kind, function: str, caller: FrameType) -> None:
-        if TOLERATED.get() or not _is_function_code(caller):
-            return
-        self._sample.has_finding = True
-        reason, advice = kind
-        place = f"{os.path.basename(caller.f_code.co_filename)}:{caller.f_lineno}"
-        finding = f"the function calls {function.removesuffix('.__init__')} at {place}"
-        self._warn(reason, f"{finding}, which can differ in a replay; {advice}")
-
-
-def _kind_of_built_in(function: Any) -> _Kind | None:
-    owner = getattr(function, "__self__", None)
+def find_native(function: Any, first_argument: object) -> tuple[_Kind, str] | None:
+    """Returns the kind and the name of a function that may have no Python code."""
+    is_bound = type(function) in (BuiltinFunctionType, MethodType)
+    owner = function.__self__ if is_bound else first_argument
+    is_of_loop = issubclass(type(owner), asyncio.AbstractEventLoop)
+    if is_of_loop and getattr(function, "__name__", "") == "time":
+        return _LOOP_CLOCK, "loop.time"
+    if type(function) is not BuiltinFunctionType:
+        return None
+    kind: _Kind | None
     if owner is _SHARED_RANDOM:
+        kind = _RANDOM
+    elif isinstance(owner, type):
+        kind = _CLOCK if issubclass(owner, date) and function.__name__ in _CLOCK_METHODS else None
+    else:
+        kind = _BUILT_INS.get(function)
+    return kind and (kind, function.__qualname__)
+
+
+def kind_of_function(frame: FrameType) -> _Kind | None:
+    """Returns the kind of the Python function that the frame runs."""
+    module, name = module_of(frame), frame.f_code.co_name
+    if module == "random" and not name.startswith(("_", "<")):
         return _RANDOM
-    if isinstance(owner, type):
-        return _CLOCK if issubclass(owner, date) and function.__name__ in _CLOCK_METHODS else None
-    return _BUILT_INS.get(function)
-
-
-def _kind_of_function(frame: FrameType) -> _Kind | None:
-    module = frame.f_globals.get("__name__")
-    name = frame.f_code.co_name
-    if module == "random":
-        generator = frame.f_locals.get("self")
-        is_unseeded = generator is _SHARED_RANDOM or isinstance(generator, random.SystemRandom)
-        return _RANDOM if is_unseeded else None
     if module == "secrets" and name.startswith(("token", "rand")):
         return _RANDOM
     if module == "uuid" and name in _UUIDS:
         return _RANDOM
-    is_of_path = module in ("pathlib", "pathlib._local", "pathlib._abc") and name in _PATH_METHODS
+    is_of_path = module == "pathlib" and name in _PATH_METHODS
     return _FILE if is_of_path or (module == "tempfile" and name in _TEMPORARY) else None
+
+
+def report_start(kind: _Kind, frame: FrameType, warn: _Warn) -> None:
+    """Warns of the Python function that the frame runs, unless it uses a seeded generator."""
+    if (module := module_of(frame)) == "random":
+        generator = frame.f_locals.get("self")
+        if generator is not _SHARED_RANDOM and not isinstance(generator, random.SystemRandom):
+            return
+    if frame.f_back is not None:
+        report(kind, f"{module}.{frame.f_code.co_name}", frame.f_back, warn)
+
+
+def report(kind: _Kind, function: str, caller: FrameType, warn: _Warn) -> None:
+    """Warns of a call, if the workflow function's own code has made it."""
+    if TOLERATED.get() or not _is_function_code(caller):
+        return
+    reason, advice = kind
+    place = f"{os.path.basename(caller.f_code.co_filename)}:{caller.f_lineno}"
+    finding = f"the function calls {function.removesuffix('.__init__')} at {place}"
+    warn(reason, f"{finding}, which can differ in a replay; {advice}")
 
 
 def _is_function_code(frame: FrameType | None) -> bool:
     """Returns whether only the application's own frames lead from the function to this one."""
-    if frame is None or _is_foreign(frame):
+    if frame is None or is_foreign(frame):
         return False
     while frame is not None and module_of(frame) != "asyncio.events":
-        if _is_foreign(frame) and module_of(frame) not in _CALLERS:
+        if is_foreign(frame) and module_of(frame) not in _CALLERS:
             return False
         frame = frame.f_back
     return True
 
 
-def _is_foreign(frame: FrameType) -> bool:
+def is_foreign(frame: FrameType) -> bool:
+    """Returns whether the frame belongs to a library, including the standard library."""
     return is_library(frame) or module_of(frame).partition(".")[0] in sys.stdlib_module_names

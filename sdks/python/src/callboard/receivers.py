@@ -26,6 +26,7 @@ from google.protobuf.message import Message
 from . import foreignwaits
 from .captured import Ownership, cells_of, is_own_function
 from .losers import current_branch
+from .ownobjects import attribute_names, is_of_library
 
 #: These limits bound the work for each outcome. A change beyond them is not noticed.
 OBJECTS_MAX = 4_096
@@ -126,6 +127,18 @@ def find_ownership() -> Ownership:
     return _cell_names(frames), _variables(frames)[1]
 
 
+def find_shared_roots() -> list[object]:
+    """Returns the global and the captured variables of the running function."""
+    return _shared_roots(_frames())
+
+
+def _shared_roots(frames: list[FrameType]) -> list[object]:
+    roots = [value for frame in frames for value in list(frame.f_globals.values())]
+    for outermost in frames[:1]:
+        roots += map(outermost.f_locals.get, outermost.f_code.co_freevars)
+    return roots
+
+
 def _cell_names(frames: list[FrameType]) -> set[str]:
     return {name for frame in frames for name in frame.f_code.co_cellvars}
 
@@ -149,9 +162,7 @@ def _frames() -> list[FrameType]:
 
 def _variables(frames: list[FrameType]) -> tuple[list[object], set[int]]:
     """Returns the local variables, and the ids of the shared objects."""
-    shared = {id(value) for frame in frames for value in list(frame.f_globals.values())}
-    for outermost in frames[:1]:
-        shared.update(id(outermost.f_locals.get(name)) for name in outermost.f_code.co_freevars)
+    shared = set(map(id, _shared_roots(frames)))
     return [value for frame in reversed(frames) for value in frame.f_locals.values()], shared
 
 
@@ -179,23 +190,10 @@ def _parts(value: Any) -> Iterable[object]:
     if type(value).__module__.partition(".")[0] in sys.stdlib_module_names:
         return _state_of(value)
     is_record = dataclasses.is_dataclass(value)
-    names = [it.name for it in dataclasses.fields(value)] if is_record else _attributes(value)
+    names = [it.name for it in dataclasses.fields(value)] if is_record else attribute_names(value)
     # The clients of libraries keep their connections and caches in private attributes.
-    is_own = not _is_of_library(type(value).__module__)
+    is_own = not is_of_library(type(value).__module__)
     return [getattr(value, name, None) for name in names if is_own or not name.startswith("_")]
-
-
-def _attributes(value: object) -> list[str]:
-    slots = (it for kind in type(value).__mro__ for it in vars(kind).get("__slots__", ()))
-    private = getattr(value, "__pydantic_private__", None) or ()
-    names = [*getattr(value, "__dict__", ()), *slots, *private]
-    return [name for name in names if not name.startswith("__")]
-
-
-@functools.lru_cache(_OWN_OBJECTS_MAX)
-def _is_of_library(module: str) -> bool:
-    file = getattr(sys.modules.get(module), "__file__", None) or ""
-    return "-packages" in file or module.partition(".")[0] == __package__
 
 
 def _state_of(value: Any) -> list[object]:

@@ -18,7 +18,6 @@ from .declarations import CallHistory, Tool
 from .definition import ActionDef, Rep, Req
 from .errors import CallError
 from .jsonschemas import JsonSchemas
-from .nativecalls import Sample
 from .protocol.callboard.type.v1.type_pb2 import (
     ActorTypeDefinition,
     Payload,
@@ -59,7 +58,6 @@ class WorkflowDef(Generic[Req, Rep]):
     function: Callable[[Any, Req], Awaitable[Rep]] | None = None
     signals: Sequence[Signal[Any]] = ()
     retention: timedelta | None = None
-    sample: Sample = field(default_factory=Sample, init=False, repr=False, compare=False)
     #: The proto service, its file and its comments, as in `ActorDef`.
     service: str = ""
     file: Any = None

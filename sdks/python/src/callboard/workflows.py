@@ -126,7 +126,9 @@ class Workflow:
             retry=options.get("retry", RetryPolicy()).to_proto(),
             timeout_ms=millis(options.get("timeout", 0)),
             limit=limit.to_proto() if (limit := options.get("limit")) else None,
-            captured=captured.describe(self._prefix + name, body, receivers.find_ownership),
+            captured=captured.describe(
+                self._prefix + name, body, receivers.find_ownership, execution.own_objects
+            ),
         )
         if arguments:
             step.arguments.CopyFrom(fingerprint(name, arguments))
