@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import io
 import itertools
 import json
 import os
@@ -223,5 +224,6 @@ async def body(wf: Workflow, it: Fields, line: Fields, event: str, value: Any, *
 
 def record(wf: Workflow, fields: Fields, event: str) -> None:
     line = fields | {"run": wf.id, "event": event, "execution": EXECUTION.get().id}
-    with (DIRECTORY / "events").open("ab", buffering=0) as events:
+    # The function also records notes outside steps, where `open` would give its run a warning.
+    with io.FileIO(DIRECTORY / "events", "ab") as events:
         events.write(f"{json.dumps(line)}\n".encode())
