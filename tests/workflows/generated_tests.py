@@ -3,6 +3,7 @@
 import collections
 import json
 import os
+import posixpath
 import random
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -78,6 +79,12 @@ def check(program, state, events, acknowledged):
             assert "timeout_ms" in program.steps[name], warning
         elif warning["reason"] == "ATTEMPT_LOST":
             assert "undo" in program.steps[name] and state["status"] != "completed", warning
+        elif "has lost its race before it finished" in warning["message"]:
+            assert warning["reason"] == "STEP_NOT_AWAITED", warning
+            # The signal and the operation must be in the same branch of a race.
+            paths = warning["message"].split('"')[1:4:2]
+            common = posixpath.commonpath(paths).split("/")
+            assert program.races.intersection(common[:-1]), warning
         else:
             assert warning["reason"] in ("STEP_NOT_AWAITED", "OVERLAPPING_WAITS"), warning
             assert name in program.native_rivals, warning

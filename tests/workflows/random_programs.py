@@ -27,6 +27,8 @@ class Program:
         self.deciding = {}
         #: The operations that can lose a race of the language, which may not stop them.
         self.native_rivals = set()
+        #: The races in which a branch can run a step after it has received a signal.
+        self.races = set()
         self.is_cancelled = self.chance(0.2)
         self.fails = self.chance(0.3)
         self.instructions = self.part("last") + [fail("PLANNED")] * self.fails
@@ -80,6 +82,7 @@ class Program:
             case "all":
                 made = parallel(*(self.sequence(it, depth - 1) for it in branches))
             case "race":
+                self.races.add(name)
                 made = race(name, **{it: self.sequence(it, depth - 1) for it in branches})
             case "first":
                 # Some languages cannot cancel the losers, so no later wait uses this signal.
