@@ -86,7 +86,10 @@ def test_a_run_warns_if_a_missed_event_overtakes_an_operation(app):
     for name, (_, text) in DELAYED.items():
         warnings = runs[name].reaches("completed").get("warnings", [])
         found = [(it["reason"], str(text) in it["message"]) for it in warnings]
-        assert found == [("EVENTS_MISSED", True)] * bool(text), (name, warnings)
+        expected = [("EVENTS_MISSED", True)] * bool(text)
+        # These branches have also taken a signal, and lose the race before its work is done.
+        expected += [("STEP_NOT_AWAITED", True)] * (name in ("step", "limit"))
+        assert found == expected, (name, warnings)
 
 
 def test_a_child_inherits_the_delay_of_its_parent(app, key):
