@@ -1,6 +1,7 @@
 package callboard
 
 import (
+	stdjson "encoding/json"
 	"encoding/json/jsontext"
 	"encoding/json/v2"
 	"errors"
@@ -82,8 +83,22 @@ func (m *OrderedMap[K, V]) UnmarshalJSON(data []byte) error {
 	return exactjson.Unmarshal("map", data, m)
 }
 
+// isStandardJSON reports whether the options are those of encoding/json. That package prefers MarshalJSONTo and
+// UnmarshalJSONFrom, where its options would replace the SDK's encoding of the values.
+func isStandardJSON(options json.Options) bool {
+	isSet, _ := json.GetOption(options, stdjson.FormatDurationAsNano)
+	return isSet
+}
+
 // MarshalJSONTo writes the entries in order.
 func (m OrderedMap[K, V]) MarshalJSONTo(enc *jsontext.Encoder) error {
+	if isStandardJSON(enc.Options()) {
+		data, err := m.MarshalJSON()
+		if err != nil {
+			return err
+		}
+		return enc.WriteValue(data)
+	}
 	if len(m.entries.Keys) != len(m.entries.Values) {
 		return errors.New("a copy of the OrderedMap was changed; use Clone to copy it")
 	}
@@ -103,6 +118,13 @@ func (m OrderedMap[K, V]) MarshalJSONTo(enc *jsontext.Encoder) error {
 
 // UnmarshalJSONFrom replaces the entries with those of a JSON object.
 func (m *OrderedMap[K, V]) UnmarshalJSONFrom(dec *jsontext.Decoder) error {
+	if isStandardJSON(dec.Options()) {
+		data, err := dec.ReadValue()
+		if err != nil {
+			return err
+		}
+		return m.UnmarshalJSON(data)
+	}
 	*m = OrderedMap[K, V]{}
 	if token, err := dec.ReadToken(); err != nil || token.Kind() == 'n' {
 		return err
