@@ -109,9 +109,9 @@ type InvokeRequest struct {
 	//
 	// 0 means unknown. If age_ms is not set either, the behaviour depends on the request id:
 	//
-	//   - If the id is a hyphenated UUIDv7, the server uses the timestamp in the id.
-	//   - Otherwise the server searches all stored outcomes, which is slower. A retry that arrives after its outcome has
-	//     expired runs as a new call.
+	// - If the id is a hyphenated UUIDv7, the server uses the timestamp in the id.
+	// - Otherwise the server searches all stored outcomes, which is slower. A retry that arrives after its outcome has
+	//   expired runs as a new call.
 	CreatedAtMs int64 `protobuf:"varint,6,opt,name=created_at_ms,json=createdAtMs,proto3" json:"created_at_ms,omitempty"`
 	// How long the caller waits, in milliseconds. 0 means the default (30 s). If an Invoke request also has a
 	// grpc-timeout header, the shorter timeout applies.

@@ -709,12 +709,12 @@ type Hello struct {
 	InstanceId string `protobuf:"bytes,6,opt,name=instance_id,json=instanceId,proto3" json:"instance_id,omitempty"`
 	// Labels that describe the host. The node uses these, and ignores all others:
 	//
-	//   - "version" is the version of the host's code, which rollouts refer to.
-	//   - "name" identifies the host to operators and deployment tools, for example by its Pod's name.
-	//   - "callboard.build" is a hash of the host's workflow code. It reveals a deploy of a host that has no version.
-	//   - "callboard.types" selects the types that the host runs, separated by commas. `Render,Encode` runs only these,
-	//     and `!Render,!Encode` runs all others. An empty list runs all types. Excluded types are still registered, so calls
-	//     to them wait for another host. The node refuses the session if an entry is not a valid type name.
+	// - "version" is the version of the host's code, which rollouts refer to.
+	// - "name" identifies the host to operators and deployment tools, for example by its Pod's name.
+	// - "callboard.build" is a hash of the host's workflow code. It reveals a deploy of a host that has no version.
+	// - "callboard.types" selects the types that the host runs, separated by commas. `Render,Encode` runs only these,
+	//   and `!Render,!Encode` runs all others. An empty list runs all types. Excluded types are still registered, so calls
+	//   to them wait for another host. The node refuses the session if an entry is not a valid type name.
 	Labels map[string]string `protobuf:"bytes,7,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The maximum number of concurrent turns on this session. It must be at least 1.
 	Credits uint32 `protobuf:"varint,8,opt,name=credits,proto3" json:"credits,omitempty"`
