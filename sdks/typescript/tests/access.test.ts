@@ -256,6 +256,13 @@ test("a TLS mismatch or an untrusted certificate is reported with advice", async
   }
 });
 
+test("a node that is addressed by IP needs a certificate for that address", async () => {
+  const { server } = await start({ credentials: serverTls(certify("named-node", authority, "DNS:localhost")) });
+  assert.equal(await say(client({ server: server.replace("127.0.0.1", "localhost"), ca })), "hello");
+  const refused = client({ server, ca }).ref(echo, "k").say("hello", { retry: false, timeout: "2m" });
+  await assert.rejects(refused, { reason: "CONNECTION_LOST", message: /127\.0\.0\.1 is not in the cert's list/ });
+});
+
 test("a mix of TLS and plaintext addresses is rejected", () => {
   assert.throws(() => new ChannelFactory({ server: "https://a:1,http://b:1" }), /https:\/\/a:1, http:\/\/b:1/);
   assert.throws(() => new ChannelFactory({ server: ["https://a:1", "b:1"] }), /Some of these addresses are encrypted/);

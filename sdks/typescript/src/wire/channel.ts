@@ -5,6 +5,7 @@
 import type { CallCredentials, ChannelCredentials, ClientOptions } from "@grpc/grpc-js";
 
 import { Client, connectivityState } from "./grpc.js";
+import { omittingIpServerName } from "./server-name.js";
 import { closingSilentSockets } from "./stalled-sockets.js";
 
 /** The maximum message size in either direction, unless a node announces another. */
@@ -58,7 +59,8 @@ export function openChannel(
   // grpc-js would use the environment's proxy even for loopback addresses, which a proxy cannot reach.
   const proxy = isLocal(address) ? { "grpc.enable_http_proxy": 0 } : {};
   const failoverOptions = failover ? FAILOVER_OPTIONS : {};
-  return new Client(address, closingSilentSockets(credentials), { ...CHANNEL_OPTIONS, ...failoverOptions, ...proxy, ...withToken(token) });
+  const adapted = closingSilentSockets(omittingIpServerName(credentials));
+  return new Client(address, adapted, { ...CHANNEL_OPTIONS, ...failoverOptions, ...proxy, ...withToken(token) });
 }
 
 /**

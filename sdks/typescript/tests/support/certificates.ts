@@ -17,13 +17,11 @@ export interface Identity {
 export const folder = mkdtempSync(join(tmpdir(), "callboard-tls-"));
 after(() => rmSync(folder, { recursive: true, force: true }));
 
-const EXTENSIONS = ["subjectAltName=DNS:localhost,IP:127.0.0.1"];
-
 /** Creates a CA, or a certificate that a CA signed. */
-export function certify(name: string, authority?: Identity): Identity {
+export function certify(name: string, authority?: Identity, hosts = "DNS:localhost,IP:127.0.0.1"): Identity {
   const [cert, certKey] = [join(folder, `${name}.pem`), join(folder, `${name}.key`)];
   const signed = authority === undefined ? [] : ["-CA", authority.cert, "-CAkey", authority.certKey];
-  const added = authority === undefined ? [] : EXTENSIONS.flatMap((extension) => ["-addext", extension]);
+  const added = authority === undefined ? [] : ["-addext", `subjectAltName=${hosts}`];
   const key = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-keyout", certKey];
   execFileSync("openssl", ["req", "-x509", ...key, "-out", cert, "-days", "2", "-subj", `/CN=${name}`, ...signed, ...added], {
     stdio: "pipe",
