@@ -141,10 +141,12 @@ const DELAYS: Record<string, (wf: Workflow) => Promise<unknown>> = {
   }),
   "a timer that wins wf.race": (wf) => wf.race("race", { never: (wf) => wf.signal("never"), nap: () => pause(50) }),
 };
+/** A module's variable, because a step that changes a local variable gets a warning of its own. */
+const recorded: string[] = [];
+const record = (effect: string): number => recorded.push(effect);
 for (const [name, delay] of Object.entries(DELAYS)) {
   test(`${name} in a parallel branch only warns`, async () => {
-    const effects: string[] = [];
-    const record = (effect: string): number => effects.push(effect);
+    recorded.length = 0;
     const run = await start(async (wf) => {
       await Promise.all([wf.signal("first"), delay(wf).then(() => wf.step("late", () => record("late"))).then(() => wf.signal("second"))]);
       return wf.step("last", () => record("last"));
