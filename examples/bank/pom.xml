@@ -12,7 +12,7 @@
     <maven.compiler.release>25</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
     <callboard.version>0.3.0</callboard.version>
-    <protobuf.version>4.37.1</protobuf.version>
+    <protobuf.version>4.34.2</protobuf.version>
   </properties>
 
   <dependencies>

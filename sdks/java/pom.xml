@@ -31,9 +31,9 @@
   <properties>
     <maven.compiler.release>25</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
-    <protobuf.version>4.37.1</protobuf.version>
-    <!-- Generated code fails to load on an older runtime, and Spring Boot 4.1 selects this version of protobuf-java. -->
-    <protoc.version>4.34.2</protoc.version>
+    <!-- One version for protoc and the runtime: the one that Spring Boot 4.1 selects. Generated code fails to load on an
+         older runtime, and protoc rejects the descriptor.proto of a newer one. -->
+    <protobuf.version>4.34.2</protobuf.version>
     <grpc.version>1.86.0</grpc.version>
     <jackson.version>2.23.1</jackson.version>
     <!-- The oldest version that the README supports. Frameworks often dictate an application's Jackson version. -->
@@ -51,7 +51,7 @@
           <artifactId>protobuf-maven-plugin</artifactId>
           <version>5.1.14</version>
           <configuration>
-            <protoc>${protoc.version}</protoc>
+            <protoc>${protobuf.version}</protoc>
           </configuration>
         </plugin>
         <plugin>

@@ -12,8 +12,7 @@
     <maven.compiler.release>25</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
     <callboard.version>0.3.0</callboard.version>
-    <!-- Must not be newer than protobuf-java. Spring Boot 4.1 selects this version, and the starter's tests load these classes. -->
-    <protoc.version>4.34.2</protoc.version>
+    <protobuf.version>4.34.2</protobuf.version>
   </properties>
 
   <dependencies>
@@ -39,7 +38,7 @@
         <artifactId>protobuf-maven-plugin</artifactId>
         <version>5.1.14</version>
         <configuration>
-          <protoc>${protoc.version}</protoc>
+          <protoc>${protobuf.version}</protoc>
           <sourceDirectories>
             <sourceDirectory>${project.basedir}/..</sourceDirectory>
           </sourceDirectories>
