@@ -11,6 +11,7 @@ java=sdks/java/sdk
 # Skip Maven if nothing has changed, because it is slow even then.
 built=$java/target/dependency
 if [ ! -d "$built" ] || [ -n "$(find "$java/pom.xml" "$java/src/main" "$java/gen" proto -newer "$built" -print -quit)" ]; then
+  rm -rf "$built"
   mvn --quiet --batch-mode -f sdks/java/pom.xml -pl sdk -am -Dmaven.test.skip=true \
     package dependency:copy-dependencies >&2
   touch "$built"

@@ -28,6 +28,7 @@ build_java() {
   local built=$sdk/target/dependency
   # Skip Maven if nothing has changed, because it is slow even then.
   if [ ! -d "$built" ] || [ -n "$(find "$sdk/pom.xml" "$sdk/src/main" "$sdk/gen" proto -newer "$built" -print -quit)" ]; then
+    rm -rf "$built"
     mvn --quiet --batch-mode -f sdks/java/pom.xml -pl sdk -am -Dmaven.test.skip=true package dependency:copy-dependencies
     touch "$built"
   fi
