@@ -9,9 +9,11 @@ root=${here%/*/*}
 folder=$1
 tree=$folder/state/tree
 
-# import NAMES COMMAND: adds the shared libraries that the files in the tree need, and imports the tree.
+# import NAMES COMMAND: adds the shared libraries that the files in the tree need, and imports the tree. LIBRARIES
+# names a folder that is searched first.
 import() {
-  find "$tree" -type f \( -path "$tree/usr/local/bin/*" -o -name '*.so' \) -exec ldd {} + | awk '/^\t/' | grep -o '/[^ ]*' | sort -u |
+  find "$tree" -type f \( -path "$tree/usr/local/bin/*" -o -name '*.so' \) -exec env LD_LIBRARY_PATH="${LIBRARIES:-}" ldd {} + |
+    awk '/^\t/' | grep -o '/[^ ]*' | sort -u |
     while read -r library; do
       # The dynamic loader must keep its path. It finds all other libraries in /usr/lib.
       if [[ $library == */ld-* ]]; then install -D "$library" "$tree$library"; else install -D -t "$tree/usr/lib" "$library"; fi
@@ -48,7 +50,7 @@ image_shop() {
     "$root"/tests/proxy/{spawn,endpoint,processes}.py
   awk '/^```/ && found { exit } found; /^```python/ { found = 1 }' "$root/docs/http-hosts.md" >"$tree/app/counter.py"
   "$venv/bin/python" -m compileall -q "$tree/app"
-  import local.test/shop:1,local.test/shop:2 '["python3","/app/main.py"]'
+  LIBRARIES=${library%/*} import local.test/shop:1,local.test/shop:2 '["python3","/app/main.py"]'
 }
 
 for name in "${@:2}"; do

@@ -40,7 +40,8 @@ install_tools() {
 copy_runtime() {
   cp -a "$(realpath "$3")" "$1/opt/$4"
   ln -s "/opt/$4/bin/$2" "$1/usr/local/bin/$2"
-  echo "/opt/$4/lib" >"$1/etc/ld.so.conf.d/$4.conf"
+  # The file sorts last, so that Debian's programs keep their own libraries.
+  echo "/opt/$4/lib" >"$1/etc/ld.so.conf.d/zz-$4.conf"
   chroot "$1" ldconfig
 }
 

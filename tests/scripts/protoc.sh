@@ -3,7 +3,7 @@
 # virtual environment in target/tools. The arguments are passed to protoc.
 set -euo pipefail
 
-VERSION=1.85.1
+VERSION=1.86.1
 root=$(cd "$(dirname "$0")/../.." && pwd)
 tools=${CARGO_TARGET_DIR:-$root/target}/tools/grpcio-tools-$VERSION
 

@@ -2,7 +2,7 @@
 //!
 //! `acme/v1/counter.proto` becomes
 //! - `acme/v1/counter_pb2.py` and `.pyi`: messages and enums. protoc's output fails on a protobuf runtime older than
-//!   protoc. This module uses only the serialized descriptor and the public API, so it runs on protobuf 4 to 7;
+//!   protoc. This module uses only the serialized descriptor and the public API, so it runs on protobuf 5.27 to 7;
 //! - `acme/v1/counter_actor.py`: references, clients, base classes and definitions of actor services;
 //! - `acme/v1/counter_rpc.py`: the methods of all services, for plain gRPC calls.
 //!
