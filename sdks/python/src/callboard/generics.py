@@ -1,4 +1,4 @@
-"""Resolves the type variables in the fields of generic dataclasses."""
+"""Resolves the type variables in generic dataclasses and aliases."""
 
 import dataclasses
 import typing
@@ -21,6 +21,18 @@ def field_types(kind: Any) -> dict[str, Any]:
         name: _substituted(hint, arguments.get(owners.get(name), {}))
         for name, hint in hints.items()
     }
+
+
+def is_alias(kind: Any) -> bool:
+    """Returns whether a `type` statement has defined the type, which may have arguments."""
+    return isinstance(typing.get_origin(kind) or kind, typing.TypeAliasType)
+
+
+def aliased(kind: Any) -> Any:
+    """Returns the type for which an alias such as `Pair[int]` stands."""
+    alias = typing.get_origin(kind) or kind
+    arguments = dict(zip(alias.__type_params__, typing.get_args(kind), strict=False))
+    return _substituted(alias.__value__, arguments)
 
 
 def _arguments(kind: Any) -> dict[Any, dict[Any, Any]]:

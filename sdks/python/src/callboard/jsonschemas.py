@@ -17,6 +17,7 @@ from typing import Any, Literal, Union
 from uuid import UUID
 
 from .codec import Codec, JsonCodec, ReplyCodec
+from .generics import aliased, is_alias
 from .jsonconverters import is_registered
 from .jsonvalue import plain
 
@@ -108,8 +109,8 @@ class _Document:
             return {"enum": [plain(one) for one in args]}
         if hasattr(kind, "__supertype__"):  # NewType
             return {} if is_registered(kind) else self._of(kind.__supertype__)
-        if type(kind).__name__ == "TypeAliasType":
-            return self._named(kind, lambda: self._of(kind.__value__))
+        if is_alias(kind):
+            return self._named(kind, lambda: self._of(aliased(kind)))
         cls = origin or kind
         if not isinstance(cls, type) or is_registered(cls):
             return {}

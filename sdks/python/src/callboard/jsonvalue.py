@@ -18,6 +18,7 @@ from uuid import UUID
 
 from . import jsoncontainers, jsonrecords, jsontext
 from .errors import PayloadError, UnfitError
+from .generics import aliased, is_alias
 from .jsonconverters import (
     ANY,
     CONVERTERS_MAX,
@@ -66,8 +67,8 @@ def _build(kind: Any) -> Converter:
         return predefined
     if hasattr(kind, "__supertype__"):  # NewType
         return converter_for(kind.__supertype__)
-    if type(kind).__name__ == "TypeAliasType":  # `type X = ...`, which may contain itself
-        return lazy(lambda: converter_for(kind.__value__))
+    if is_alias(kind):  # It may contain itself.
+        return lazy(lambda: converter_for(aliased(kind)))
     converter = jsonrecords.build(kind, converter_for) or jsoncontainers.build(kind, converter_for)
     if converter is not None:
         return converter

@@ -10,7 +10,7 @@ from typing import Any, Literal, Union
 
 from .containerchecks import parts
 from .errors import UnfitError
-from .generics import field_types
+from .generics import aliased, field_types, is_alias
 from .jsonconverters import shown
 from .jsontext import member
 
@@ -39,8 +39,8 @@ def records_in_unions(kind: Any) -> frozenset[type[Any]]:
 def _inner_types(kind: Any) -> list[Any]:
     origin, args = typing.get_origin(kind), typing.get_args(kind)
     cls = origin or kind
-    if type(kind).__name__ == "TypeAliasType":
-        return [kind.__value__]
+    if is_alias(kind):
+        return [aliased(kind)]
     if isinstance(getattr(cls, "model_fields", None), dict):
         return [one.annotation for one in cls.model_fields.values()]
     if _is_record(cls) or hasattr(cls, "__total__") or hasattr(cls, "_fields"):
