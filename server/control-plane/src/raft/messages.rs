@@ -1,4 +1,4 @@
-//! The Raft messages whose encoding in openraft differs from that of released nodes. A rolling upgrade needs the released one.
+//! The Raft messages that openraft encodes differently than released nodes do. A rolling upgrade needs their encoding.
 
 use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, VoteRequest};
 use serde::{Deserialize, Serialize};
