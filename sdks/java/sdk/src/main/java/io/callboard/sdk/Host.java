@@ -133,6 +133,7 @@ public final class Host implements AutoCloseable {
     private Map<String, String> labels = Map.of();
     private String version = "";
     private Integer credits;
+    private int turnThreads = Math.max(8, 2 * Runtime.getRuntime().availableProcessors());
     private Duration drainTimeout;
     private boolean drainOnSignal = true;
 
@@ -321,14 +322,14 @@ public final class Host implements AutoCloseable {
     }
 
     /**
-     * Has no effect, because each turn runs on a virtual thread.
+     * Sets the number of threads for CPU-bound turns. The host adds a thread for each blocked turn,
+     * up to the limit set by {@link #credits}.
      *
-     * @param threads ignored
+     * @param threads the number of threads. Default: twice the number of processors, but at least 8
      * @return this builder
-     * @deprecated Limit the concurrent turns with {@link #credits}.
      */
-    @Deprecated
     public Builder turnThreads(int threads) {
+      this.turnThreads = threads;
       return this;
     }
 
@@ -396,7 +397,7 @@ public final class Host implements AutoCloseable {
               addresses,
               mode == HostMode.CLUSTER,
               settings,
-              new TurnExecutor());
+              new TurnExecutor(turnThreads, settings.credits()));
       if (drainOnSignal) {
         Signals.drainOnSignal(runner);
       }

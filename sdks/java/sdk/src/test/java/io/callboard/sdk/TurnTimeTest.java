@@ -120,7 +120,7 @@ class TurnTimeTest {
   @Test
   void blockedTurnsDoNotStarveOthersWhileOneIsCpuBound() throws Exception {
     int turns = 60;
-    TurnExecutor threads = new TurnExecutor();
+    TurnExecutor threads = new TurnExecutor(2, turns);
     CountDownLatch allRun = new CountDownLatch(turns);
     threads.execute(
         () -> {
@@ -148,7 +148,7 @@ class TurnTimeTest {
     ClassLoader before = Thread.currentThread().getContextClassLoader();
     try (URLClassLoader application = new URLClassLoader("application", new URL[0], before)) {
       Thread.currentThread().setContextClassLoader(application);
-      TurnExecutor threads = new TurnExecutor();
+      TurnExecutor threads = new TurnExecutor(2, 2);
       CompletableFuture<ClassLoader> seen = new CompletableFuture<>();
       threads.execute(() -> seen.complete(Thread.currentThread().getContextClassLoader()));
       assertEquals(application, seen.get(FakeNode.TIMEOUT_S, TimeUnit.SECONDS));

@@ -1,19 +1,30 @@
 package io.callboard.sdk.internal;
 
 import java.util.concurrent.Executor;
-import java.util.concurrent.ExecutorService;
-import java.util.concurrent.Executors;
 
-/** Runs each turn on a virtual thread, so that blocked turns do not starve other turns. The owner must shut it down. */
+/**
+ * Runs turns on a pool that adds threads for blocked turns. Virtual threads are not preempted, so a turn that had yielded
+ * once would wait behind all CPU-bound turns, and time out.
+ */
 public final class TurnExecutor implements Executor {
+  private final GrowingPool pool;
   /** The application's class loader, which differs from the system class loader in an executable jar or a container. */
   private final ClassLoader loader = Thread.currentThread().getContextClassLoader();
 
-  private final ExecutorService threads = Executors.newThreadPerTaskExecutor(Thread.ofVirtual().name("callboard-turn").factory());
+  /**
+   * Creates the executor, which the caller must shut down.
+   *
+   * @param threads the number of turns that the pool runs at the same time
+   * @param blockedMax the maximum number of additional threads for blocked turns
+   */
+  public TurnExecutor(int threads, int blockedMax) {
+    pool = new GrowingPool(threads, blockedMax);
+  }
 
+  /** Sets the context class loader before each task, in case an earlier task changed it. */
   @Override
   public void execute(Runnable task) {
-    threads.execute(
+    pool.execute(
         () -> {
           Thread.currentThread().setContextClassLoader(loader);
           task.run();
@@ -22,6 +33,6 @@ public final class TurnExecutor implements Executor {
 
   /** Rejects new tasks, and lets the accepted ones finish. */
   public void shutdown() {
-    threads.shutdown();
+    pool.shutdown();
   }
 }
