@@ -19,4 +19,5 @@ fi
 # Other suites rebuild the SDK concurrently, so copy the jars while holding the Maven lock.
 rm -rf "$jars"
 mkdir -p "$jars" ~/.m2
-flock ~/.m2/.callboard-tests.lock find "$java/target" "$built" -maxdepth 1 -name '*.jar' -exec cp -t "$jars" {} +
+flock ~/.m2/.callboard-tests.lock find "$java/target" "$built" -maxdepth 1 -name '*.jar' \
+  ! -name '*-sources.jar' ! -name '*-javadoc.jar' -exec cp -t "$jars" {} +
