@@ -12,6 +12,8 @@ target=${CARGO_TARGET_DIR:-$root/target}
 hosts=$root/tests/src/chaos/hosts
 
 cargo build --quiet --locked --bins
+# The folder of Debian's database programs also has its older Python and Node.js.
+toolchains=$PATH
 if [[ " $* " =~ \ --database[\ =](mariadb|mysql)\  ]]; then
   PATH=$(tests/scripts/mysql.sh "${BASH_REMATCH[1]}" programs):$PATH
 else
@@ -37,9 +39,10 @@ case $command in
     ;;
 esac
 
-venv=$(tests/scripts/tools.sh venv python sdks/python)
-tests/scripts/tools.sh node "$hosts/typescript"
+venv=$(PATH=$toolchains tests/scripts/tools.sh venv python sdks/python)
+node=$(PATH=$toolchains command -v node)
+PATH=$toolchains tests/scripts/tools.sh node "$hosts/typescript"
 
 exec "$target/debug/callboard-chaos" "$@" \
   --host "python:$hosts/python:$venv/bin/python main.py" \
-  --host "typescript:$hosts/typescript:$(command -v node) build/main.js"
+  --host "typescript:$hosts/typescript:$node build/main.js"

@@ -61,7 +61,7 @@ venv() {
   local name=$1
   shift
   local folder=$tools/venv-$name inputs
-  command -v python3 >/dev/null || fail "install Python 3.15 or newer"
+  python3 -c 'import sys; sys.exit(sys.version_info < (3, 15))' || fail "python3 must be Python 3.15 or newer"
   inputs=$(python3 --version && for path in "$@"; do
     # Include the project path in the hash. An editable install points to its source directory, and several clones may
     # share one target directory.
