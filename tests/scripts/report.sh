@@ -30,6 +30,11 @@ cargo_tests() { "$report_root/tests/run.py" cargo-tests "$@"; }
 
 # node_tests COMMAND...: runs a command that calls `node --test` once.
 node_tests() {
+  # Node.js syncs its report, which fails for /dev/null.
+  if [ -z "${CALLBOARD_REPORTS:-}" ]; then
+    "$@"
+    return
+  fi
   NODE_OPTIONS="${NODE_OPTIONS:-} --test-reporter=spec --test-reporter-destination=stdout \
     --test-reporter=junit --test-reporter-destination=\"$(report_file)\"" "$@"
 }
