@@ -24,23 +24,14 @@ build_python() {
 }
 
 build_java() {
-  local sdk=$root/sdks/java/sdk own=$target/monitoring/java
-  local built=$sdk/target/dependency
-  # Skip Maven if nothing has changed, because it is slow even then.
-  if [ ! -d "$built" ] || [ -n "$(find "$sdk/pom.xml" "$sdk/src/main" "$sdk/gen" proto -newer "$built" -print -quit)" ]; then
-    rm -rf "$built"
-    mvn --quiet --batch-mode -f sdks/java/pom.xml -pl sdk -am -Dmaven.test.skip=true package dependency:copy-dependencies
-    touch "$built"
-  fi
+  local own=$target/monitoring/java
+  tests/scripts/java-sdk.sh "$own/sdk"
+  # The host brings its own version of OpenTelemetry.
+  rm -f "$own"/sdk/opentelemetry-*
   if [ ! "$own/otel" -nt "$tests/hosts/java/pom.xml" ]; then
     rm -rf "$own/otel"
     mvn --quiet --batch-mode -f "$tests/hosts/java/pom.xml" dependency:copy-dependencies -DoutputDirectory="$own/otel"
   fi
-  # Other suites rebuild the SDK concurrently, so copy the jars while holding the Maven lock.
-  rm -rf "$own/sdk"
-  mkdir -p "$own/sdk"
-  flock ~/.m2/.callboard-tests.lock find "$sdk/target" "$built" -maxdepth 1 -name '*.jar' \
-    ! -name 'opentelemetry-*' ! -name '*-sources.jar' ! -name '*-javadoc.jar' -exec cp -t "$own/sdk" {} +
   MONITORING_CLASSPATH=$own/classes:$own/otel/*:$own/sdk/*
   javac -J-XX:TieredStopAtLevel=1 -Xlint:all,-path,-classfile -Werror -d "$own/classes" -cp "$MONITORING_CLASSPATH" \
     "$tests/hosts/java/Ledger.java"
