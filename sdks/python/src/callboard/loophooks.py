@@ -11,10 +11,10 @@ from concurrent.futures import ThreadPoolExecutor
 from contextvars import Context, copy_context
 from typing import Any
 
-from . import codemonitor, stablesets
+from . import codemonitor, outlivingwork, stablesets
 from .branches import OWNER, Branches, outside
+from .outlivingwork import WORK
 from .racebranches import ENCLOSING
-from .workflowstep import STEP
 
 _MARKER = "_callboard_hooks"
 _TASKS: Any = asyncio.tasks
@@ -31,6 +31,7 @@ def install(loop: asyncio.AbstractEventLoop) -> None:
         if not name.startswith("_"):
             setattr(loop, name, getattr(hooks, name))
     codemonitor.install()
+    outlivingwork.install()
     stablesets.install(lambda: _owner(None) is not None)
     # Replacing `asyncio.wait` itself would miss the modules that have already imported it.
     _TASKS._wait = _wait
@@ -94,7 +95,10 @@ class _Hooks:
 
     def create_future(self) -> Any:
         if (owner := _owner(None)) is None:
-            return self._create_future()
+            future = self._create_future()
+            if (work := WORK.get()) is not None:
+                work.on_future(future, sys._getframe(1))
+            return future
         future = owner.create_future()
         for branch in ENCLOSING.get():
             branch.add_future(future, sys._getframe(1))
@@ -108,8 +112,8 @@ class _Hooks:
     def run_in_executor(self, executor: Any, func: Any, *args: Any) -> Any:
         if (owner := _owner(None)) is not None:
             return owner.await_thread(outside().run(self._run_in_executor, executor, func, *args))
-        step = STEP.get()
-        if step is not None and (executor is None or isinstance(executor, ThreadPoolExecutor)):
+        work = WORK.get()
+        if work is not None and (executor is None or isinstance(executor, ThreadPoolExecutor)):
             submit = functools.partial(self._run_in_executor, executor)
-            return step.run_in_thread(submit, functools.partial(func, *args))
+            return work.run_in_thread(submit, functools.partial(func, *args))
         return self._run_in_executor(executor, func, *args)

@@ -141,8 +141,8 @@ class Threads:
             self._pool.shutdown(wait=False, cancel_futures=True)
 
 
-async def join(job: Future[Any]) -> None:
-    """Waits for a thread's job to end, even if this task is cancelled."""
+async def join(job: Future[Any] | asyncio.Future[Any]) -> None:
+    """Waits for a job to end, even if this task is cancelled."""
     ended = asyncio.wrap_future(job)
     while not ended.done():
         with contextlib.suppress(asyncio.CancelledError):

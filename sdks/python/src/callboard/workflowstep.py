@@ -6,13 +6,13 @@ import hashlib
 import inspect
 import threading
 from collections.abc import Callable
-from concurrent.futures import Future
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from typing import Any
 
 from . import errorclasses, ids, turnresults
 from .errors import CallError
+from .outlivingwork import WORK, OutlivingWork
 from .protocol.callboard.host.v1.host_pb2 import Turn
 from .protocol.callboard.host.v1.workflow_pb2 import StepReport
 from .protocol.callboard.type.v1.type_pb2 import ActorId, Payload
@@ -21,7 +21,7 @@ from .stepvalues import StepCodec
 from .streamcalls import StreamSink, StreamWriters
 from .streamwriter import StreamWriter
 from .telemetry import TurnSpan
-from .threads import Threads, join
+from .threads import Threads
 
 CHECKPOINT_BYTES_MAX = 16 * 1024
 _KEY_LENGTH = 32
@@ -102,37 +102,15 @@ class RunningStep:
         self._threads = threads
         #: Unset while the body runs in a thread, which cannot be cancelled.
         self._task: asyncio.Task[object] | None = None
-        self._busy_threads: set[Future[None]] = set()
+        self._work = OutlivingWork()
 
     def abort(self) -> None:
         """Asks the body to stop."""
         self.attempt.aborted.set()
         self._writers.cancel()
+        self._work.abort()
         if self._task is not None:
             self._task.cancel()
-
-    def run_in_thread(
-        self,
-        submit: Callable[[Callable[[], object]], asyncio.Future[Any]],
-        job: Callable[[], object],
-    ) -> asyncio.Future[Any]:
-        """Submits a job that the body has passed to a thread pool, and notes when it ends."""
-        ended: Future[None] = Future()
-
-        def run() -> object:
-            if not ended.set_running_or_notify_cancel():
-                return None
-            try:
-                return job()
-            finally:
-                ended.set_result(None)
-
-        result = submit(run)
-        self._busy_threads.add(ended)
-        ended.add_done_callback(self._busy_threads.discard)
-        # This has no effect on a job that has started.
-        result.add_done_callback(lambda _: ended.cancel())
-        return result
 
     def write_stream(self, stream: ids.ActorId) -> StreamWriter:
         """Returns a writer whose part has the step's name."""
@@ -142,6 +120,7 @@ class RunningStep:
         """Runs the body in a span that `traced` describes."""
         ATTEMPT.set(self.attempt)
         STEP.set(self)
+        WORK.set(self._work)
         span = TurnSpan.begin(actor, traced)
         try:
             value = await self._invoke()
@@ -186,7 +165,5 @@ class RunningStep:
             return value
         finally:
             self._task = None
-            # The thread of `asyncio.to_thread` can take effect after an abort or an exception.
             if self.attempt.aborted.is_set() or not has_returned:
-                for thread in self._busy_threads.copy():
-                    await join(thread)
+                await self._work.join()
