@@ -25,7 +25,7 @@ from programs import (
     step,
     tell,
 )
-from script_app import LANGUAGES
+from script_app import LANGUAGES, wait_seconds
 from script_cluster import ScriptCluster
 
 
@@ -46,12 +46,6 @@ def test_a_race_that_was_lost_during_an_outage_starts_no_step(app):
     send_without_host(run, ("go", None), ("no", None))
     app.deploy("v1")
     assert (run.result()[0]["winner"], run.names()) == ("reject", [])
-
-
-def wait_seconds(seconds):
-    """The time between two events is the input of these tests."""
-    end = time.time() + seconds
-    eventually(lambda: time.time() > end)
 
 
 def listen(*reaction):

@@ -19,6 +19,12 @@ FINISHED = {"completed", "failed", "cancelled", "terminated"}
 RUN_TIMEOUT = float(os.environ.get("RUN_TIMEOUT", 60))
 
 
+def wait_seconds(seconds):
+    """For a test whose input is the time between two events."""
+    end = time.time() + seconds
+    eventually(lambda: time.time() > end)
+
+
 class EphemeralNode(Node):
     """A node with a test clock."""
 

@@ -29,7 +29,8 @@ pub struct Now {
 
 impl Now {
     /// Returns the cluster time without the test clock's offset. The timeouts of steps use it.
-    pub(crate) fn real(self) -> i64 {
+    #[must_use]
+    pub fn real(self) -> i64 {
         self.wall.saturating_sub_unsigned(self.offset_ms)
     }
 

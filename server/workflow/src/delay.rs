@@ -43,6 +43,11 @@ impl Delay {
         self.lost_ms = self.lost_ms.saturating_add(stalled_ms);
     }
 
+    /// Counts only the time since the attempt's end as a stall, because it has been running until then.
+    pub(crate) fn on_ended(&mut self, time: i64) {
+        self.stalled_since = Some(time);
+    }
+
     /// Forgets a stall, because the attempt has been running all along.
     pub(crate) fn on_update(&mut self) {
         self.stalled_since = None;

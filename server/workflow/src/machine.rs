@@ -31,6 +31,7 @@ mod known;
 mod lag;
 mod last_request;
 mod late_outcomes;
+mod late_reports;
 mod lifecycle;
 pub(crate) mod limiter;
 mod matching;
@@ -74,8 +75,8 @@ pub use self::{
     sending::{ENDS_STREAM_ENTRY, SEED_ENTRY, id_suffix},
 };
 use self::{
-    ending::End, execution::Execution, history::History, idle_point::IdlePoint, setbacks::Setbacks,
-    updates::Unclaimed,
+    ending::End, execution::Execution, history::History, idle_point::IdlePoint,
+    late_reports::LateReports, setbacks::Setbacks, updates::Unclaimed,
 };
 use crate::{
     context::{Context, Count, Now},
@@ -109,6 +110,7 @@ pub struct Run {
     setbacks: Setbacks,
     /// The execution has these while there is one.
     unclaimed: Unclaimed,
+    late_reports: LateReports,
     /// True if no host has received the function. The state cannot show this, because a step's start is not always stored.
     has_not_begun: bool,
     /// The [`Context::build`] of the last execution.
@@ -137,6 +139,7 @@ impl Run {
             unread_entries: None,
             setbacks: Setbacks::default(),
             unclaimed: Unclaimed::default(),
+            late_reports: LateReports::default(),
             has_not_begun: false,
             build: 0,
         }
@@ -146,7 +149,8 @@ impl Run {
     pub fn await_hosts(&mut self, owned_since: Tick, now: Now) {
         if self.state.active {
             self.state.waiting.on_loaded(now);
-            self.setbacks.await_hosts(owned_since);
+            let until = self.setbacks.await_hosts(owned_since);
+            self.late_reports.await_hosts(&self.state, until, now);
         }
     }
 
@@ -154,6 +158,12 @@ impl Run {
     #[must_use]
     pub fn state(&self) -> &RunState {
         &self.state
+    }
+
+    /// Returns the time at which the run needs its stored timer.
+    #[must_use]
+    pub fn next_due(&self) -> Option<i64> {
+        self.state.next_due().map(|due| self.late_reports.postpone(due))
     }
 
     fn begin_journal(
@@ -193,6 +203,7 @@ impl Run {
         value: Value,
         by: &str,
     ) -> Result<(), CallError> {
+        self.apply_late_reports(cx, LateReports::take_early);
         let entry = Entry { value: Some(value), ..Entry::new(Event::Signal) };
         lifecycle::signal(cx, &mut self.state, Entry { name: name.into(), by: by.into(), ..entry })
     }
@@ -211,6 +222,7 @@ impl Run {
             return Ok(());
         }
         self.state.check_unfinished()?;
+        self.apply_late_reports(cx, LateReports::take_early);
         let has_no_events = self.has_not_begun && self.state.unread_signals == 0;
         let needs_no_host = has_no_events || self.state.blocked.is_some() && !self.state.has_undo;
         lifecycle::cancel(cx, &mut self.state, lifecycle::cancellation("cancelled", reason, by));
@@ -268,6 +280,13 @@ impl Run {
     /// # Errors
     /// Fails if the sender cannot become a parent of the run.
     pub fn on_message(&mut self, cx: &mut Context<'_>, message: Message) -> Result<(), CallError> {
+        match message {
+            Message::Wake if self.late_reports.delays_timers(cx.now) => return Ok(()),
+            Message::Wake | Message::Reply(..) | Message::Grant(_) => {
+                self.apply_late_reports(cx, LateReports::take_early);
+            }
+            _ => {}
+        }
         let state = &mut self.state;
         let Message::CancelChild(ticket) = message else {
             return receiving::on_message(cx, state, message);
@@ -283,17 +302,36 @@ impl Run {
     }
 
     /// Handles the update of an attempt.
-    pub fn on_update(&mut self, cx: &mut Context<'_>, update: StepUpdate) -> StepUpdateResult {
-        if update.report.is_some() {
+    pub fn on_update(&mut self, cx: &mut Context<'_>, mut update: StepUpdate) -> StepUpdateResult {
+        let execution = self.execution.as_deref_mut();
+        let held = (&mut self.unclaimed, &mut self.late_reports);
+        updates::collect(cx, &mut self.state, execution, held, &mut update)
+            .unwrap_or_else(|| self.apply_update(cx, update))
+    }
+
+    fn apply_update(&mut self, cx: &mut Context<'_>, update: StepUpdate) -> StepUpdateResult {
+        let execution = self.execution.as_deref_mut();
+        updates::apply(cx, &mut self.state, execution, &mut self.unclaimed, update)
+    }
+
+    /// Applies the reports that `take` selects, in turn with the timers that are due. Returns false if there are none.
+    fn apply_late_reports(
+        &mut self,
+        cx: &mut Context<'_>,
+        take: fn(&mut LateReports, &Unclaimed, Now) -> Option<StepUpdate>,
+    ) -> bool {
+        let mut has_applied = false;
+        loop {
+            let unclaimed =
+                self.execution.as_ref().map_or(&self.unclaimed, |it| &it.starter.unclaimed);
+            let Some(update) = take(&mut self.late_reports, unclaimed, cx.now) else { break };
+            self.apply_update(cx, update);
+            has_applied = true;
+        }
+        if self.late_reports.resume_timers(cx.now) || has_applied {
             lifecycle::end_due_waits(cx, &mut self.state);
         }
-        updates::apply(
-            cx,
-            &mut self.state,
-            self.execution.as_deref_mut(),
-            &mut self.unclaimed,
-            update,
-        )
+        has_applied
     }
 
     /// Records that the run has been imported.
@@ -373,7 +411,8 @@ impl Run {
     #[must_use]
     pub fn next_wake(&self, now: Tick) -> Tick {
         let running = self.execution.as_ref().filter(|it| it.host.turn_id.is_some());
-        running.map(|it| it.next_wake(now)).or(self.setbacks.delayed_until).unwrap_or(Tick::NEVER)
+        let wake_at = running.map(|it| it.next_wake(now)).or(self.setbacks.delayed_until);
+        wake_at.unwrap_or(Tick::NEVER).min(self.late_reports.next_wake(now))
     }
 
     /// Records that the ready execution is sent to a host.
@@ -404,10 +443,11 @@ impl Run {
 
     /// Handles a request of the execution.
     pub fn on_request(&mut self, cx: &mut Context<'_>, asked: Asked) {
+        if matches!(asked.request.request, Some(Request::Report(_))) {
+            self.apply_late_reports(cx, LateReports::take_early);
+            lifecycle::end_due_waits(cx, &mut self.state);
+        }
         if let Some(execution) = &mut self.execution {
-            if matches!(asked.request.request, Some(Request::Report(_))) {
-                lifecycle::end_due_waits(cx, &mut self.state);
-            }
             execution.on_request(cx, &mut self.state, asked);
         }
     }
@@ -443,6 +483,7 @@ impl Run {
     /// Completes the handling of an input. Call it after each of the other methods that take a mutable context.
     pub fn advance(&mut self, cx: &mut Context<'_>) {
         self.setbacks.delayed_until.take_if(|until| *until <= cx.now.tick);
+        self.apply_late_reports(cx, LateReports::take_due);
         while let Some(execution) = &mut self.execution {
             let end = execution.advance(cx, &mut self.state);
             if std::mem::take(&mut execution.has_progressed) {
@@ -450,8 +491,11 @@ impl Run {
                 cx.changes.must_save |= self.state.blocked.is_some();
                 self.state.unblock();
             }
-            let Some(end) = end else { return lifecycle::summarise(cx, &mut self.state) };
-            self.end(cx, end);
+            if let Some(end) = end {
+                self.end(cx, end);
+            } else if !self.apply_late_reports(cx, LateReports::take_due) {
+                return lifecycle::summarise(cx, &mut self.state);
+            }
         }
         lifecycle::summarise(cx, &mut self.state);
         let appended = lifecycle::append(cx, &mut self.state);

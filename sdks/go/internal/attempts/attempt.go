@@ -39,6 +39,7 @@ type Attempt struct {
 
 	mu          sync.Mutex
 	report      *hostv1.StepReport
+	endedAt     time.Time
 	checkpoint  *typev1.Payload // nil once it is confirmed
 	stored      chan struct{}   // closed by that confirmation
 	confirmedAt time.Time
@@ -77,6 +78,7 @@ func (a *Attempt) SetCheckpoint(checkpoint *typev1.Payload) {
 
 // End records the outcome of the body. After a failure, it first waits until the next attempt would get the checkpoint.
 func (a *Attempt) End(report *hostv1.StepReport) {
+	endedAt := time.Now()
 	if report.GetError().GetCrashed() && a.Context.Err() != nil {
 		report = new(hostv1.StepReport)
 	}
@@ -87,6 +89,7 @@ func (a *Attempt) End(report *hostv1.StepReport) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.report = report
+	a.endedAt = endedAt
 }
 
 // FlushCheckpoints sends the unconfirmed checkpoints of attempts from [Registry.Close], and waits for their confirmation.
@@ -157,6 +160,9 @@ func (a *Attempt) update() {
 	update := proto.CloneOf(a.identity)
 	a.mu.Lock()
 	update.Checkpoint, update.Report = a.checkpoint, a.report
+	if a.report != nil {
+		update.ReportAgeMs = new(uint64(time.Since(a.endedAt).Milliseconds()))
+	}
 	a.mu.Unlock()
 	result := a.registry.Exchange(a.listed, update)
 	a.mu.Lock()

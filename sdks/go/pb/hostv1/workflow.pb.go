@@ -995,7 +995,9 @@ type StepUpdate struct {
 	Missed bool `protobuf:"varint,11,opt,name=missed,proto3" json:"missed,omitempty"`
 	// The StepOperation.nonce of a request whose body the host has not started, and never will, because the turn has
 	// ended. If it is set, only id, run, token and name are read.
-	Unstarted     string `protobuf:"bytes,12,opt,name=unstarted,proto3" json:"unstarted,omitempty"`
+	Unstarted string `protobuf:"bytes,12,opt,name=unstarted,proto3" json:"unstarted,omitempty"`
+	// With a report, the milliseconds since the body ended. It gives the outcome its place after an outage of the nodes.
+	ReportAgeMs   *uint64 `protobuf:"varint,13,opt,name=report_age_ms,json=reportAgeMs,proto3,oneof" json:"report_age_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1112,6 +1114,13 @@ func (x *StepUpdate) GetUnstarted() string {
 		return x.Unstarted
 	}
 	return ""
+}
+
+func (x *StepUpdate) GetReportAgeMs() uint64 {
+	if x != nil && x.ReportAgeMs != nil {
+		return *x.ReportAgeMs
+	}
+	return 0
 }
 
 // The answer to a StepUpdate.
@@ -2094,7 +2103,7 @@ const file_callboard_host_v1_workflow_proto_rawDesc = "" +
 	"\vstack_trace\x18\x04 \x01(\t\x12\x13\n" +
 	"\verror_class\x18\x05 \x01(\t\x12\x13\n" +
 	"\vafter_abort\x18\x06 \x01(\bB\t\n" +
-	"\aoutcome\"\xe4\x02\n" +
+	"\aoutcome\"\x92\x03\n" +
 	"\n" +
 	"StepUpdate\x12\n" +
 	"\n" +
@@ -2111,7 +2120,9 @@ const file_callboard_host_v1_workflow_proto_rawDesc = "" +
 	"\x05write\x18\n" +
 	" \x01(\v2 .callboard.host.v1.CallOperation\x12\x0e\n" +
 	"\x06missed\x18\v \x01(\b\x12\x11\n" +
-	"\tunstarted\x18\f \x01(\t\"\x92\x01\n" +
+	"\tunstarted\x18\f \x01(\t\x12\x1a\n" +
+	"\rreport_age_ms\x18\r \x01(\x04H\x00\x88\x01\x01B\x10\n" +
+	"\x0e_report_age_ms\"\x92\x01\n" +
 	"\x10StepUpdateResult\x12\n" +
 	"\n" +
 	"\x02id\x18\x01 \x01(\x04\x12+\n" +
@@ -2303,6 +2314,7 @@ func file_callboard_host_v1_workflow_proto_init() {
 		(*StepReport_Error)(nil),
 		(*StepReport_InvalidResult)(nil),
 	}
+	file_callboard_host_v1_workflow_proto_msgTypes[7].OneofWrappers = []any{}
 	file_callboard_host_v1_workflow_proto_msgTypes[10].OneofWrappers = []any{}
 	file_callboard_host_v1_workflow_proto_msgTypes[13].OneofWrappers = []any{
 		(*WorkflowFinish_Failure)(nil),

@@ -123,6 +123,7 @@ class HostedAttempt:
         self._is_detached = False
         self._reached_at = self.loop.time()
         self._sent_at = -math.inf
+        self._ended_at = math.inf
         self._checkpoints = 0
         self._confirmed = asyncio.Event()
         self._timer = self.loop.call_later(UPDATE_SECONDS, self.update)
@@ -171,6 +172,8 @@ class HostedAttempt:
         self._sent_at = self.loop.time()
         self._timer.cancel()
         self._timer = self.loop.call_later(UPDATE_SECONDS, self.update)
+        if self._update.HasField("report"):
+            self._update.report_age_ms = round((self._sent_at - self._ended_at) * 1000)
         result = self._attempts.updates.send(self._update)
         result.add_done_callback(functools.partial(self._on_result, self._checkpoints))
 
@@ -198,6 +201,7 @@ class HostedAttempt:
 
     async def _run(self, traced: Turn) -> pb.StepReport:
         report = await self._step.run(self._update.run, traced)
+        self._ended_at = self.loop.time()
         report.after_abort = self._attempts.is_closed
         if report.HasField("error"):
             await self.flush_checkpoint()

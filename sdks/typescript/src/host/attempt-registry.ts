@@ -103,7 +103,7 @@ export class AttemptRegistry implements AttemptReporter {
       }
       return;
     }
-    const { execution, step, report, unsavedCheckpoint: checkpoint } = attempt;
+    const { execution, step, report, endedAt, unsavedCheckpoint: checkpoint } = attempt;
     entry.sentAt = this.#now;
     const { error, stop, done } = await this.updates.send({
       ...identityOf(execution, step.name),
@@ -111,6 +111,7 @@ export class AttemptRegistry implements AttemptReporter {
       retry: step.settings.retry,
       checkpoint,
       report: attempt.endedByAbort ? NO_REPORT : report,
+      reportAgeMs: endedAt === undefined ? undefined : BigInt(Math.round(performance.now() - endedAt)),
     });
     if (error === undefined) {
       entry.reachedAt = this.#now;

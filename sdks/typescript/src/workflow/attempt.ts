@@ -53,6 +53,8 @@ export class Attempt implements StepContext {
   readonly attempt: number;
   /** The outcome, once the body has ended. */
   report: StepReport | undefined;
+  /** When the body ended, by the monotonic clock. */
+  endedAt: number | undefined;
   onReport: ((report: StepReport) => void) | undefined;
   /** True once a request of the turn has the outcome. */
   isReported = false;
@@ -240,6 +242,7 @@ export class Attempt implements StepContext {
   }
 
   #afterCheckpoint(end: () => void): void {
+    this.endedAt = performance.now();
     const flushed = this.unsavedCheckpoint && this.execution.reporter?.flushCheckpoint(this);
     return flushed === undefined ? end() : void flushed.then(end);
   }
@@ -247,6 +250,7 @@ export class Attempt implements StepContext {
   #end(outcome: StepReport["outcome"], trace = "", errorClass = ""): void {
     clearTimeout(this.#timer);
     this.#writers?.fail(this.#endedError());
+    this.endedAt ??= performance.now();
     this.report = { $typeName: "callboard.host.v1.StepReport", outcome, stackTrace: trace, errorClass, afterAbort: this.#afterDrain };
     this.isReported = this.onReport !== undefined;
     this.onReport?.(this.report);

@@ -137,7 +137,7 @@ impl WorkflowActor {
     /// Returns the time at which the actor needs its stored timer.
     pub(super) fn next_due(&self, now: i64) -> Option<i64> {
         match &self.role {
-            Role::Run(run) => run.state().next_due(),
+            Role::Run(run) => run.next_due(),
             Role::Limiter(limiter) => limiter.next_due(now),
             Role::Absent | Role::Unusable(_) => None,
         }

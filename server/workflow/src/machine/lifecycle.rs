@@ -142,7 +142,11 @@ pub(super) fn on_timer(cx: &mut Context<'_>, state: &mut RunState) {
 
 /// Ends the waits that are due. A signal or an outcome must not overtake a timer that is only late.
 pub(super) fn end_due_waits(cx: &mut Context<'_>, state: &mut RunState) {
-    if state.waiting.on_due(cx) {
+    end_waits_due_by(cx, state, cx.now.wall);
+}
+
+pub(super) fn end_waits_due_by(cx: &mut Context<'_>, state: &mut RunState, time: i64) {
+    if state.waiting.on_due(cx, time) {
         wake(cx, state);
     }
 }

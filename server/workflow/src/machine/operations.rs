@@ -233,11 +233,11 @@ impl Operations {
         }
     }
 
-    /// Ends the waits that are due, earliest first. Returns true if there were any.
-    pub(crate) fn on_due(&mut self, cx: &mut Context<'_>) -> bool {
+    /// Ends the waits that were due by this time, earliest first. Returns true if there were any.
+    pub(crate) fn on_due(&mut self, cx: &mut Context<'_>, time: i64) -> bool {
         let due_at = |it: &Pending| it.due_at.or(call_deadline(it));
         let mut has_changed = false;
-        while let Some(due) = self.next_due(true).filter(|due| *due <= cx.now.wall)
+        while let Some(due) = self.next_due(true).filter(|due| *due <= time)
             && let Some(at) = self.0.iter().position(|it| !it.has_signal && due_at(it) == Some(due))
         {
             has_changed = true;
@@ -327,7 +327,7 @@ impl Operations {
                 pending.due_at = Some(cx.now.wall);
             }
         }
-        self.on_due(cx);
+        self.on_due(cx, cx.now.wall);
     }
 }
 

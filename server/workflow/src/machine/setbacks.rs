@@ -34,8 +34,9 @@ pub(super) struct Setbacks {
 }
 
 impl Setbacks {
-    pub(super) fn await_hosts(&mut self, owned_since: Tick) {
-        self.delayed_until = Some(owned_since.plus_millis(TAKEOVER_DELAY_MS));
+    /// Returns the end of the wait.
+    pub(super) fn await_hosts(&mut self, owned_since: Tick) -> Tick {
+        *self.delayed_until.insert(owned_since.plus_millis(TAKEOVER_DELAY_MS))
     }
 
     /// Honours the delay that the host's error has requested.

@@ -7,7 +7,11 @@ use callboard_types::{ErrorKind, limits};
 use prost::Message as _;
 
 use super::{
-    attempts::CANCEL_GRACE_MS, execution::Execution, execution_number, foreign, history::History,
+    attempts::CANCEL_GRACE_MS,
+    execution::Execution,
+    execution_number, foreign,
+    history::History,
+    late_reports::{self, LateReports},
     lifecycle, reports,
 };
 use crate::{
@@ -65,6 +69,69 @@ fn result(stop: bool, done: bool) -> StepUpdateResult {
     StepUpdateResult { stop, done, ..StepUpdateResult::default() }
 }
 
+/// Returns the position of the update's step, unless a later attempt of it has started.
+fn latest_attempt(state: &RunState, update: &StepUpdate) -> Option<usize> {
+    state.waiting.position(&update.name).filter(|at| {
+        let pending = &state.waiting.0[*at];
+        is_current(state, update)
+            && (pending.execution, pending.attempts) == (update.execution, update.attempt)
+    })
+}
+
+fn is_current(state: &RunState, update: &StepUpdate) -> bool {
+    update.token == state.token && !state.status.is_finished()
+}
+
+/// Returns true for a first attempt whose start was never stored.
+fn is_unclaimed(
+    cx: &Context<'_>,
+    state: &RunState,
+    execution: Option<&Execution>,
+    update: &StepUpdate,
+) -> bool {
+    is_current(state, update)
+        && state.active
+        && state.waiting.position(&update.name).is_none()
+        && update.attempt == 1
+        && execution_number::is_of_this_cluster(cx, update.execution)
+        && execution.is_none_or(|it| it.history.get(&update.name).is_none())
+}
+
+/// Passes a report that has to wait for others to `late`, and handles the rest of its update. Returns `None` for any other
+/// update.
+pub(super) fn collect(
+    cx: &mut Context<'_>,
+    state: &mut RunState,
+    execution: Option<&mut Execution>,
+    (unclaimed, late): (&mut Unclaimed, &mut LateReports),
+    update: &mut StepUpdate,
+) -> Option<StepUpdateResult> {
+    let ended_at = late_reports::ended_at(update, cx.now)?;
+    let is_in_turn =
+        execution.as_ref().is_some_and(|it| it.starter.attempts.contains(&update.name));
+    if let Some(at) = latest_attempt(state, update).filter(|_| !is_in_turn) {
+        if !late.collect(state, update, cx.now) {
+            return None;
+        }
+        if state.waiting.0[at].state == Phase::Running {
+            state.waiting.0[at].delay.on_ended(ended_at);
+        }
+        if let Some(execution) = execution {
+            execution.starter.attempts.on_update(&update.name, cx.now.tick);
+        }
+        // The result confirms the checkpoint. A refused one leaves a warning.
+        let _ = store_checkpoint(cx, state, at, update);
+    } else if is_unclaimed(cx, state, execution.as_deref(), update)
+        && late.collect(state, update, cx.now)
+    {
+        let running = StepUpdate { report: None, ..std::mem::take(update) };
+        execution.map_or(unclaimed, |it| &mut it.starter.unclaimed).add(running);
+    } else {
+        return None;
+    }
+    Some(result(false, false))
+}
+
 pub(super) fn apply(
     cx: &mut Context<'_>,
     state: &mut RunState,
@@ -72,27 +139,27 @@ pub(super) fn apply(
     unclaimed: &mut Unclaimed,
     mut update: StepUpdate,
 ) -> StepUpdateResult {
-    let is_current = update.token == state.token && !state.status.is_finished();
     if update.missed {
-        if is_current {
+        if is_current(state, &update) {
             foreign::on_missed(cx, state, &update);
         }
         return result(false, true);
     }
-    let has_ended = update.report.is_some();
-    let operation = state.waiting.position(&update.name).filter(|_| is_current);
     if !update.unstarted.is_empty() {
         // Until the node notices the end of that turn, it may still start the attempt.
         let is_in_turn = execution.is_some_and(|it| it.starter.has_request(&update));
+        let operation = state.waiting.position(&update.name).filter(|_| is_current(state, &update));
         if let Some(at) = operation.filter(|_| !is_in_turn) {
             on_unstarted(cx, state, at, &update.unstarted);
         }
         return result(false, !is_in_turn);
     }
-    let latest = operation.filter(|at| {
-        let pending = &state.waiting.0[*at];
-        (pending.execution, pending.attempts) == (update.execution, update.attempt)
-    });
+    let has_ended = update.report.is_some();
+    if has_ended {
+        let ended_at = late_reports::ended_at(&update, cx.now).unwrap_or(cx.now.wall);
+        lifecycle::end_waits_due_by(cx, state, ended_at);
+    }
+    let latest = latest_attempt(state, &update);
     let error = latest.and_then(|at| store_checkpoint(cx, state, at, &mut update).err());
     // Only the report that follows in the turn counts for such an attempt.
     let is_in_turn =
@@ -111,13 +178,7 @@ pub(super) fn apply(
             }
             None => on_detached(cx, state, at, update),
         }
-    } else if is_current
-        && state.active
-        && operation.is_none()
-        && update.attempt == 1
-        && execution_number::is_of_this_cluster(cx, update.execution)
-        && execution.as_ref().is_none_or(|it| it.history.get(&update.name).is_none())
-    {
+    } else if is_unclaimed(cx, state, execution.as_deref(), &update) {
         execution.map_or(unclaimed, |it| &mut it.starter.unclaimed).add(update);
         // The update is only in memory, so the host must repeat it until a request has taken it over.
         result(false, false)
@@ -180,8 +241,11 @@ fn on_detached(
     let pending = &mut state.waiting.0[at];
     let had_disconnected = pending.disconnect.take().is_some();
     cx.changes.must_save |= had_disconnected;
-    // If the first update for a new owner has a report, that may have waited for the whole outage.
-    if update.report.as_ref().is_none_or(|it| had_disconnected && it.outcome.is_some()) {
+    if let Some(ended_at) = late_reports::ended_at(&update, cx.now) {
+        pending.delay.on_ended(ended_at);
+        pending.delay.resume(cx.now.wall);
+    } else if update.report.as_ref().is_none_or(|it| had_disconnected && it.outcome.is_some()) {
+        // Any other report without an age may have waited for the whole outage.
         pending.delay.on_update();
     }
     if pending.stop.is_some() {

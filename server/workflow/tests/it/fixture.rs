@@ -5,7 +5,7 @@ use callboard_proto::host::v1::{
     workflow_request::Request, workflow_response::Response,
 };
 use callboard_types::Tick;
-use callboard_workflow::{Context, Metadata, Now, Run, Start, Value};
+use callboard_workflow::{Context, Entry, Metadata, Now, Run, Start, Value};
 
 pub(crate) struct Fixture {
     pub(crate) run: Run,
@@ -75,6 +75,29 @@ impl Fixture {
             run.on_dispatched(cx, 1);
         });
         this
+    }
+
+    /// Loads the run on a node that owns it after an outage of this length. It has no execution yet.
+    pub(crate) fn after_outage(self, millis: u64) -> Self {
+        let elapsed_ms = self.elapsed_ms + millis;
+        let now = context(elapsed_ms).now;
+        let mut run = Run::load(self.run.state().clone());
+        run.await_hosts(now.tick, now);
+        Self { run, elapsed_ms, ..self }
+    }
+
+    pub(crate) fn entries(&self) -> Vec<Entry> {
+        self.journal.iter().map(|it| serde_json::from_slice(it).expect("an entry")).collect()
+    }
+
+    /// Starts an execution of a run that has none.
+    pub(crate) fn dispatch(&mut self) {
+        let entries = self.entries();
+        self.apply(|run, cx| {
+            assert!(run.begin_read());
+            run.on_journal(cx, Ok(entries));
+            run.on_dispatched(cx, 2);
+        });
     }
 
     pub(crate) fn after_crash(self) -> Self {

@@ -226,7 +226,7 @@ impl Activation {
         match self.workflow_run().and_then(Run::turn_id) {
             Some(_) if self.running().is_some() => self.step_workflow(env, fx, |_, _| ()),
             Some(_) => self.end_execution(env, None, false, fx),
-            None if self.workflow_run().is_some_and(Run::is_delayed) => {
+            None if self.workflow_run().is_some_and(|it| it.next_wake(env.now) < Tick::NEVER) => {
                 self.step_workflow(env, fx, |_, _| ());
             }
             None => {}

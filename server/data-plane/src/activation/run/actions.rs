@@ -164,8 +164,11 @@ fn on_update(
     cx: &mut Context<'_>,
     call: &Call,
 ) -> Result<Value, CallError> {
-    let update =
+    let mut update =
         StepUpdate::decode(call.argument.data.clone()).map_err(|error| invalid(call, &error))?;
+    // The call may have waited for the run's new owner.
+    let waited_ms = u64::try_from(cx.now.real().saturating_sub(call.created_at.0)).unwrap_or(0);
+    update.report_age_ms = update.report_age_ms.map(|it| it.saturating_add(waited_ms));
     let result = match actor.run_mut() {
         Some(run) => run.on_update(cx, update),
         None => StepUpdateResult { stop: true, done: true, ..StepUpdateResult::default() },

@@ -61,6 +61,7 @@ struct Progress {
     checkpoint: Option<Payload>,
     checkpoint_count: u64,
     report: Option<StepReport>,
+    ended_at: Option<Instant>,
     is_detached: bool,
 }
 
@@ -215,6 +216,7 @@ impl RunningAttempt {
         self.0.progress.send_modify(|progress| {
             if progress.report.is_none() {
                 progress.report = Some(report);
+                progress.ended_at = Some(Instant::now());
             }
         });
         if self.0.turn.is_cancelled() || self.0.progress.borrow().is_detached {
@@ -346,6 +348,9 @@ impl RunningAttempt {
             let update = StepUpdate {
                 checkpoint: progress.checkpoint.clone(),
                 report: progress.report.clone(),
+                report_age_ms: progress
+                    .ended_at
+                    .and_then(|it| it.elapsed().as_millis().try_into().ok()),
                 ..self.0.identity.clone()
             };
             (update, progress.checkpoint_count)

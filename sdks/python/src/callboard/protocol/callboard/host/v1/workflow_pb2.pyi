@@ -369,6 +369,7 @@ class StepUpdate(_message.Message):
     WRITE_FIELD_NUMBER: _typing.Literal[10]
     MISSED_FIELD_NUMBER: _typing.Literal[11]
     UNSTARTED_FIELD_NUMBER: _typing.Literal[12]
+    REPORT_AGE_MS_FIELD_NUMBER: _typing.Literal[13]
     id: _builtins.int
     """A number that the StepUpdateResult repeats."""
     @_builtins.property
@@ -407,6 +408,8 @@ class StepUpdate(_message.Message):
     """The StepOperation.nonce of a request whose body the host has not started, and never will, because the turn has
     ended. If it is set, only id, run, token and name are read.
     """
+    report_age_ms: _builtins.int
+    """With a report, the milliseconds since the body ended. It gives the outcome its place after an outage of the nodes."""
     def __init__(
         self,
         *,
@@ -422,8 +425,9 @@ class StepUpdate(_message.Message):
         write: CallOperation | None = ...,
         missed: _builtins.bool | None = ...,
         unstarted: _builtins.str | None = ...,
+        report_age_ms: _builtins.int | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: _typing.Literal["run", "retry", "checkpoint", "report", "write"]) -> _builtins.bool: ...
+    def HasField(self, field_name: _typing.Literal["run", "retry", "checkpoint", "report", "write", "report_age_ms"]) -> _builtins.bool: ...
 
 
 class StepUpdateResult(_message.Message):

@@ -40,6 +40,7 @@ final class RunningAttempt {
   private long confirmedAt = System.nanoTime();
   /** The outcome of the body, or null while it runs. */
   private StepReport outcome;
+  private long endedAt;
   /** The outcome as updates have it, or null while it waits for the checkpoint. */
   private StepReport published;
   private boolean reportedInTurn;
@@ -127,7 +128,9 @@ final class RunningAttempt {
     StepUpdate.Builder update = execution.newUpdate(step.request.getName()).setAttempt(frame.getNumber()).setRetry(step.request.getStep().getRetry());
     Payload sent = checkpoint.get();
     Optional.ofNullable(sent).ifPresent(update::setCheckpoint);
-    Optional.ofNullable(published).ifPresent(update::setReport);
+    if (published != null) {
+      update.setReport(published).setReportAgeMs(TimeUnit.NANOSECONDS.toMillis(System.nanoTime() - endedAt));
+    }
     registry.exchange(update, result -> {
       if (!result.hasError()) {
         confirmedAt = System.nanoTime();
@@ -179,6 +182,7 @@ final class RunningAttempt {
   }
 
   private void onBodyEnded(StepReport report) {
+    endedAt = System.nanoTime();
     outcome = registry.isClosed() ? report.toBuilder().setAfterAbort(true).build() : report;
     if (report.hasValue() || checkpoint.get() == null || !requests.hasUpdates()) {
       publish();
