@@ -412,6 +412,20 @@ var restarts = map[string]sourceCase{
 		defer func() { _ = send(wf.Shielded(), "unlock", nil) }()
 		return wf.Restart(basket{Total: 1})
 	}},
+	"a deferred step on another path": {"", func(wf *workflow, in basket) error {
+		if in.Total > 0 {
+			defer func() { _ = send(wf.Shielded(), "unlock", nil) }()
+			return nil
+		}
+		return wf.Restart(basket{Total: 1})
+	}},
+	"a deferred log line with the run's id": {"", func(wf *workflow, in basket) error {
+		if in.Total > 0 {
+			return nil
+		}
+		defer func() { _ = fmt.Sprint("leaving ", wf.ID()) }()
+		return wf.Restart(basket{Total: 1})
+	}},
 	"a deferred step that has run": {"", func(wf *workflow, in basket) error {
 		if in.Total > 0 {
 			return nil

@@ -19,17 +19,36 @@ func findSkippedCleanup(f *function, call *ast.CallExpr) (finding Finding, found
 			finding = Finding{branches.StepNotAwaited, message}
 			found = true
 		}
-		_, isLiteral := node.(*ast.FuncLit)
-		return node != nil && (!isLiteral || contains(node, call.Pos()))
+		return node != nil && (contains(node, call.Pos()) || mayContinue(node))
 	})
 	return finding, found
+}
+
+// mayContinue reports whether the code after a node can run while the calls that the node has deferred are pending.
+func mayContinue(node ast.Node) bool {
+	var body []ast.Stmt
+	switch node := node.(type) {
+	case *ast.FuncLit:
+		return false
+	case *ast.BlockStmt:
+		body = node.List
+	case *ast.CaseClause:
+		body = node.Body
+	}
+	if len(body) == 0 {
+		return true
+	}
+	_, returns := body[len(body)-1].(*ast.ReturnStmt)
+	return !returns
 }
 
 // hasEffect ignores permits, because a restart releases them.
 func hasEffect(f *function, code ast.Node) bool {
 	for node := range ast.Preorder(code) {
-		if call, ok := node.(*ast.CallExpr); ok && f.isOperation(call) && f.sdkFunction(call) != "Release" {
-			return true
+		if call, ok := node.(*ast.CallExpr); ok && f.isOperation(call) {
+			if name := f.sdkFunction(call); name != "Release" && name != "ID" {
+				return true
+			}
 		}
 	}
 	return false
