@@ -56,6 +56,7 @@ pub(crate) mod stragglers;
 mod stuck;
 mod tentative;
 mod turn_result;
+mod unclaimed;
 mod undo_stack;
 mod updates;
 mod voided;
@@ -75,8 +76,8 @@ pub use self::{
     sending::{ENDS_STREAM_ENTRY, SEED_ENTRY, id_suffix},
 };
 use self::{
-    ending::End, execution::Execution, history::History, idle_point::IdlePoint,
-    late_reports::LateReports, setbacks::Setbacks, updates::Unclaimed,
+    ending::End, execution::Execution, history::History, idle_point::IdlePoint, setbacks::Setbacks,
+    updates::Updates,
 };
 use crate::{
     context::{Context, Count, Now},
@@ -108,9 +109,7 @@ pub struct Run {
     /// The entries that were appended since the caller began to read the journal.
     unread_entries: Option<Vec<Entry>>,
     setbacks: Setbacks,
-    /// The execution has these while there is one.
-    unclaimed: Unclaimed,
-    late_reports: LateReports,
+    updates: Updates,
     /// True if no host has received the function. The state cannot show this, because a step's start is not always stored.
     has_not_begun: bool,
     /// The [`Context::build`] of the last execution.
@@ -138,8 +137,7 @@ impl Run {
             execution: None,
             unread_entries: None,
             setbacks: Setbacks::default(),
-            unclaimed: Unclaimed::default(),
-            late_reports: LateReports::default(),
+            updates: Updates::default(),
             has_not_begun: false,
             build: 0,
         }
@@ -150,7 +148,7 @@ impl Run {
         if self.state.active {
             self.state.waiting.on_loaded(now);
             let until = self.setbacks.await_hosts(owned_since);
-            self.late_reports.await_hosts(&self.state, until, now);
+            self.updates.late.await_hosts(&self.state, until, now);
         }
     }
 
@@ -163,7 +161,7 @@ impl Run {
     /// Returns the time at which the run needs its stored timer.
     #[must_use]
     pub fn next_due(&self) -> Option<i64> {
-        self.state.next_due().map(|due| self.late_reports.postpone(due))
+        self.state.next_due().map(|due| self.updates.late.postpone(due))
     }
 
     fn begin_journal(
@@ -203,7 +201,7 @@ impl Run {
         value: Value,
         by: &str,
     ) -> Result<(), CallError> {
-        self.apply_late_reports(cx, LateReports::take_early);
+        self.updates.flush(cx, &mut self.state, self.execution.as_deref_mut());
         let entry = Entry { value: Some(value), ..Entry::new(Event::Signal) };
         lifecycle::signal(cx, &mut self.state, Entry { name: name.into(), by: by.into(), ..entry })
     }
@@ -222,7 +220,7 @@ impl Run {
             return Ok(());
         }
         self.state.check_unfinished()?;
-        self.apply_late_reports(cx, LateReports::take_early);
+        self.updates.flush(cx, &mut self.state, self.execution.as_deref_mut());
         let has_no_events = self.has_not_begun && self.state.unread_signals == 0;
         let needs_no_host = has_no_events || self.state.blocked.is_some() && !self.state.has_undo;
         lifecycle::cancel(cx, &mut self.state, lifecycle::cancellation("cancelled", reason, by));
@@ -281,9 +279,9 @@ impl Run {
     /// Fails if the sender cannot become a parent of the run.
     pub fn on_message(&mut self, cx: &mut Context<'_>, message: Message) -> Result<(), CallError> {
         match message {
-            Message::Wake if self.late_reports.delays_timers(cx.now) => return Ok(()),
+            Message::Wake if self.updates.late.delays_timers(cx.now) => return Ok(()),
             Message::Wake | Message::Reply(..) | Message::Grant(_) => {
-                self.apply_late_reports(cx, LateReports::take_early);
+                self.updates.flush(cx, &mut self.state, self.execution.as_deref_mut());
             }
             _ => {}
         }
@@ -302,36 +300,8 @@ impl Run {
     }
 
     /// Handles the update of an attempt.
-    pub fn on_update(&mut self, cx: &mut Context<'_>, mut update: StepUpdate) -> StepUpdateResult {
-        let execution = self.execution.as_deref_mut();
-        let held = (&mut self.unclaimed, &mut self.late_reports);
-        updates::collect(cx, &mut self.state, execution, held, &mut update)
-            .unwrap_or_else(|| self.apply_update(cx, update))
-    }
-
-    fn apply_update(&mut self, cx: &mut Context<'_>, update: StepUpdate) -> StepUpdateResult {
-        let execution = self.execution.as_deref_mut();
-        updates::apply(cx, &mut self.state, execution, &mut self.unclaimed, update)
-    }
-
-    /// Applies the reports that `take` selects, in turn with the timers that are due. Returns false if there are none.
-    fn apply_late_reports(
-        &mut self,
-        cx: &mut Context<'_>,
-        take: fn(&mut LateReports, &Unclaimed, Now) -> Option<StepUpdate>,
-    ) -> bool {
-        let mut has_applied = false;
-        loop {
-            let unclaimed =
-                self.execution.as_ref().map_or(&self.unclaimed, |it| &it.starter.unclaimed);
-            let Some(update) = take(&mut self.late_reports, unclaimed, cx.now) else { break };
-            self.apply_update(cx, update);
-            has_applied = true;
-        }
-        if self.late_reports.resume_timers(cx.now) || has_applied {
-            lifecycle::end_due_waits(cx, &mut self.state);
-        }
-        has_applied
+    pub fn on_update(&mut self, cx: &mut Context<'_>, update: StepUpdate) -> StepUpdateResult {
+        self.updates.on_update(cx, &mut self.state, self.execution.as_deref_mut(), update)
     }
 
     /// Records that the run has been imported.
@@ -372,7 +342,7 @@ impl Run {
                 history.idle_point = IdlePoint::of(&self.state);
                 self.state.waiting.interrupt(cx, 0, None);
                 self.setbacks.on_prepared(cx, &self.state);
-                let unclaimed = std::mem::take(&mut self.unclaimed);
+                let unclaimed = std::mem::take(&mut self.updates.unclaimed);
                 self.execution = Some(Box::new(Execution::new(history, unclaimed)));
             }
             Err(problem) => {
@@ -412,7 +382,7 @@ impl Run {
     pub fn next_wake(&self, now: Tick) -> Tick {
         let running = self.execution.as_ref().filter(|it| it.host.turn_id.is_some());
         let wake_at = running.map(|it| it.next_wake(now)).or(self.setbacks.delayed_until);
-        wake_at.unwrap_or(Tick::NEVER).min(self.late_reports.next_wake(now))
+        wake_at.unwrap_or(Tick::NEVER).min(self.updates.late.next_wake(now))
     }
 
     /// Records that the ready execution is sent to a host.
@@ -444,7 +414,7 @@ impl Run {
     /// Handles a request of the execution.
     pub fn on_request(&mut self, cx: &mut Context<'_>, asked: Asked) {
         if matches!(asked.request.request, Some(Request::Report(_))) {
-            self.apply_late_reports(cx, LateReports::take_early);
+            self.updates.flush(cx, &mut self.state, self.execution.as_deref_mut());
             lifecycle::end_due_waits(cx, &mut self.state);
         }
         if let Some(execution) = &mut self.execution {
@@ -483,7 +453,7 @@ impl Run {
     /// Completes the handling of an input. Call it after each of the other methods that take a mutable context.
     pub fn advance(&mut self, cx: &mut Context<'_>) {
         self.setbacks.delayed_until.take_if(|until| *until <= cx.now.tick);
-        self.apply_late_reports(cx, LateReports::take_due);
+        self.updates.apply_due(cx, &mut self.state, self.execution.as_deref_mut());
         while let Some(execution) = &mut self.execution {
             let end = execution.advance(cx, &mut self.state);
             if std::mem::take(&mut execution.has_progressed) {
@@ -493,7 +463,7 @@ impl Run {
             }
             if let Some(end) = end {
                 self.end(cx, end);
-            } else if !self.apply_late_reports(cx, LateReports::take_due) {
+            } else if !self.updates.apply_due(cx, &mut self.state, Some(execution)) {
                 return lifecycle::summarise(cx, &mut self.state);
             }
         }
@@ -509,7 +479,7 @@ impl Run {
         let disconnect = end.disconnect(cx);
         let (history, unclaimed) = self.execution.take().map(|it| it.close(disconnect)).unzip();
         if let Some(unclaimed) = unclaimed.filter(|_| end.keeps_journal()) {
-            self.unclaimed = unclaimed;
+            self.updates.unclaimed = unclaimed;
         }
         cx.changes.frames.clear();
         let number = execution_number::latest(cx, state);

@@ -30,7 +30,7 @@ use super::{
     starter::Starter,
     stuck::{self, KeptRequest},
     tentative::Tentative,
-    updates::Unclaimed,
+    unclaimed::Unclaimed,
     waits,
 };
 use crate::{

@@ -9,7 +9,7 @@ use callboard_proto::host::v1::StepUpdate;
 use callboard_types::{Tick, limits};
 use prost::Message as _;
 
-use super::updates::Unclaimed;
+use super::unclaimed::Unclaimed;
 use crate::{
     context::Now,
     pending::{Pending, Phase},
@@ -67,16 +67,20 @@ impl LateReports {
     }
 
     /// Keeps a copy of the update, unless its report can be applied at once.
-    pub(super) fn collect(&mut self, state: &RunState, update: &StepUpdate, now: Now) -> bool {
-        let Some(ended_at) = ended_at(update, now) else { return false };
+    pub(super) fn add(
+        &mut self,
+        state: &RunState,
+        (ended_at, update): (i64, &StepUpdate),
+        now: Tick,
+    ) -> bool {
         if self.queue.iter().any(|(_, it)| is_same_attempt(it, update)) {
             return true;
         }
-        if self.queue.is_empty() && self.until <= now.tick {
+        if self.queue.is_empty() && self.until <= now {
             if update.report_age_ms() < LATE_MS || !has_other_attempt(state, &update.name) {
                 return false;
             }
-            self.until = now.tick.plus_millis(COLLECT_MS);
+            self.until = now.plus_millis(COLLECT_MS);
         }
         if self.queue.len() >= limits::RUN_PENDING_MAX || self.bytes > BYTES_MAX {
             return false;
@@ -105,8 +109,8 @@ impl LateReports {
         self.take(0, now)
     }
 
-    /// Takes the oldest report that can end its step now, because a later event is about to enter the journal.
-    pub(super) fn take_early(&mut self, unclaimed: &Unclaimed, now: Now) -> Option<StepUpdate> {
+    /// Takes the oldest report that can end its step now.
+    pub(super) fn take_claimed(&mut self, unclaimed: &Unclaimed, now: Now) -> Option<StepUpdate> {
         let at = self.queue.iter().position(|(_, it)| !unclaimed.contains(&it.name))?;
         self.take(at, now)
     }

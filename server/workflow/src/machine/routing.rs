@@ -8,7 +8,7 @@ use super::{
     history::History,
     permits,
     request::{has_capacity, is_journal_full, journal_full, repeated_name},
-    updates::Unclaimed,
+    unclaimed::Unclaimed,
 };
 use crate::{
     journal::Kind,

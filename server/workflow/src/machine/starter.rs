@@ -14,7 +14,8 @@ use super::{
     operations::Outcome,
     reports::{self, fail_interrupted},
     sending,
-    updates::{Unclaimed, store_checkpoint},
+    unclaimed::Unclaimed,
+    updates::store_checkpoint,
 };
 use crate::{
     context::Context,

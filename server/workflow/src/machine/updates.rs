@@ -1,67 +1,115 @@
 //! Handles the updates that hosts send for their attempts. They arrive with or without an execution.
 
-use std::collections::BTreeMap;
-
 use callboard_proto::host::v1::{StepReport, StepUpdate, StepUpdateResult, step_report::Outcome};
 use callboard_types::{ErrorKind, limits};
-use prost::Message as _;
 
 use super::{
     attempts::CANCEL_GRACE_MS,
     execution::Execution,
     execution_number, foreign,
-    history::History,
     late_reports::{self, LateReports},
     lifecycle, reports,
+    unclaimed::Unclaimed,
 };
 use crate::{
-    context::Context,
+    context::{Context, Now},
     journal::{Entry, Event},
     pending::Phase,
     state::{RunState, Status},
     value::{Failure, Value},
 };
 
-/// The maximum total size of a run's unclaimed updates, in bytes.
-const UNCLAIMED_BYTES_MAX: usize = 4 * limits::PAYLOAD_BYTES_MAX;
-
-/// The first attempts whose start was never stored. The next request for such a step takes the attempt over.
+/// The updates that a run keeps only in memory. Their hosts repeat them until they are stored.
 #[derive(Debug, Default)]
-pub(super) struct Unclaimed {
-    updates: BTreeMap<String, StepUpdate>,
-    /// The number of a crashed execution that may have started an eager step.
-    pub(super) eager_execution: Option<u32>,
+pub(super) struct Updates {
+    /// The execution has these while there is one.
+    pub(super) unclaimed: Unclaimed,
+    pub(super) late: LateReports,
 }
 
-impl Unclaimed {
-    pub(super) fn is_empty(&self) -> bool {
-        self.updates.is_empty() && self.eager_execution.is_none()
-    }
-
-    /// Drops the repeated reports of operations that have ended.
-    pub(super) fn retain_new(&mut self, history: &History) {
-        self.updates.retain(|name, _| history.get(name).is_none());
-    }
-
-    pub(super) fn contains(&self, name: &str) -> bool {
-        self.updates.contains_key(name)
-    }
-
-    pub(super) fn take(&mut self, name: &str) -> Option<StepUpdate> {
-        self.updates.remove(name)
-    }
-
-    /// Drops an update for which there is no room.
-    fn add(&mut self, mut update: StepUpdate) {
-        let bytes: usize = self.updates.values().map(StepUpdate::encoded_len).sum();
-        if self.updates.len() >= limits::RUN_PENDING_MAX || bytes > UNCLAIMED_BYTES_MAX {
-            return;
+impl Updates {
+    pub(super) fn on_update(
+        &mut self,
+        cx: &mut Context<'_>,
+        state: &mut RunState,
+        mut execution: Option<&mut Execution>,
+        mut update: StepUpdate,
+    ) -> StepUpdateResult {
+        if self.collect(cx, state, execution.as_deref_mut(), &mut update) {
+            return result(false, false);
         }
-        if let Some(earlier) = self.take(&update.name) {
-            update.checkpoint = update.checkpoint.or(earlier.checkpoint);
-            update.report = update.report.or(earlier.report);
+        apply(cx, state, execution, &mut self.unclaimed, update)
+    }
+
+    /// Applies the late reports whose wait is over, in turn with the timers. Returns false if there are none.
+    pub(super) fn apply_due(
+        &mut self,
+        cx: &mut Context<'_>,
+        state: &mut RunState,
+        execution: Option<&mut Execution>,
+    ) -> bool {
+        let has_applied = self.apply_late(cx, state, execution, LateReports::take_due);
+        if self.late.resume_timers(cx.now) || has_applied {
+            lifecycle::end_due_waits(cx, state);
         }
-        self.updates.insert(update.name.clone(), update);
+        has_applied
+    }
+
+    /// Applies the late reports now, because a later event is about to enter the journal.
+    pub(super) fn flush(
+        &mut self,
+        cx: &mut Context<'_>,
+        state: &mut RunState,
+        execution: Option<&mut Execution>,
+    ) {
+        self.apply_late(cx, state, execution, LateReports::take_claimed);
+    }
+
+    fn apply_late(
+        &mut self,
+        cx: &mut Context<'_>,
+        state: &mut RunState,
+        mut execution: Option<&mut Execution>,
+        take: fn(&mut LateReports, &Unclaimed, Now) -> Option<StepUpdate>,
+    ) -> bool {
+        let mut has_applied = false;
+        loop {
+            let unclaimed = execution.as_ref().map_or(&self.unclaimed, |it| &it.starter.unclaimed);
+            let Some(update) = take(&mut self.late, unclaimed, cx.now) else { return has_applied };
+            apply(cx, state, execution.as_deref_mut(), &mut self.unclaimed, update);
+            has_applied = true;
+        }
+    }
+
+    /// Keeps a report that has to wait for others, and handles the rest of its update. Returns false for any other update.
+    fn collect(
+        &mut self,
+        cx: &mut Context<'_>,
+        state: &mut RunState,
+        execution: Option<&mut Execution>,
+        update: &mut StepUpdate,
+    ) -> bool {
+        let Some(ended_at) = late_reports::ended_at(update, cx.now) else { return false };
+        let detached =
+            latest_attempt(state, update).filter(|_| !is_in_turn(execution.as_deref(), update));
+        let may_wait = detached.is_some() || is_unclaimed(cx, state, execution.as_deref(), update);
+        if !may_wait || !self.late.add(state, (ended_at, update), cx.now.tick) {
+            return false;
+        }
+        let Some(at) = detached else {
+            let running = StepUpdate { report: None, ..std::mem::take(update) };
+            execution.map_or(&mut self.unclaimed, |it| &mut it.starter.unclaimed).add(running);
+            return true;
+        };
+        if state.waiting.0[at].state == Phase::Running {
+            state.waiting.0[at].delay.on_ended(ended_at);
+        }
+        if let Some(execution) = execution {
+            execution.starter.attempts.on_update(&update.name, cx.now.tick);
+        }
+        // The result confirms the checkpoint. A refused one leaves a warning.
+        let _ = store_checkpoint(cx, state, at, update);
+        true
     }
 }
 
@@ -97,42 +145,12 @@ fn is_unclaimed(
         && execution.is_none_or(|it| it.history.get(&update.name).is_none())
 }
 
-/// Passes a report that has to wait for others to `late`, and handles the rest of its update. Returns `None` for any other
-/// update.
-pub(super) fn collect(
-    cx: &mut Context<'_>,
-    state: &mut RunState,
-    execution: Option<&mut Execution>,
-    (unclaimed, late): (&mut Unclaimed, &mut LateReports),
-    update: &mut StepUpdate,
-) -> Option<StepUpdateResult> {
-    let ended_at = late_reports::ended_at(update, cx.now)?;
-    let is_in_turn =
-        execution.as_ref().is_some_and(|it| it.starter.attempts.contains(&update.name));
-    if let Some(at) = latest_attempt(state, update).filter(|_| !is_in_turn) {
-        if !late.collect(state, update, cx.now) {
-            return None;
-        }
-        if state.waiting.0[at].state == Phase::Running {
-            state.waiting.0[at].delay.on_ended(ended_at);
-        }
-        if let Some(execution) = execution {
-            execution.starter.attempts.on_update(&update.name, cx.now.tick);
-        }
-        // The result confirms the checkpoint. A refused one leaves a warning.
-        let _ = store_checkpoint(cx, state, at, update);
-    } else if is_unclaimed(cx, state, execution.as_deref(), update)
-        && late.collect(state, update, cx.now)
-    {
-        let running = StepUpdate { report: None, ..std::mem::take(update) };
-        execution.map_or(unclaimed, |it| &mut it.starter.unclaimed).add(running);
-    } else {
-        return None;
-    }
-    Some(result(false, false))
+/// Only the report that follows in the turn counts for such an attempt.
+fn is_in_turn(execution: Option<&Execution>, update: &StepUpdate) -> bool {
+    execution.is_some_and(|it| it.starter.attempts.contains(&update.name))
 }
 
-pub(super) fn apply(
+fn apply(
     cx: &mut Context<'_>,
     state: &mut RunState,
     execution: Option<&mut Execution>,
@@ -161,10 +179,7 @@ pub(super) fn apply(
     }
     let latest = latest_attempt(state, &update);
     let error = latest.and_then(|at| store_checkpoint(cx, state, at, &mut update).err());
-    // Only the report that follows in the turn counts for such an attempt.
-    let is_in_turn =
-        execution.as_ref().is_some_and(|it| it.starter.attempts.contains(&update.name));
-    if let Some(at) = latest.filter(|_| !is_in_turn) {
+    if let Some(at) = latest.filter(|_| !is_in_turn(execution.as_deref(), &update)) {
         update.report = update.report.map(|it| reports::after_abort(cx, state, at, it));
     }
     let answer = if state.stragglers.contains(&update) {
