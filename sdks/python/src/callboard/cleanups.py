@@ -5,9 +5,13 @@ and the first task that ends then makes the group cancel the others during their
 """
 
 import asyncio
+import sys
 from collections.abc import Callable
+from types import FrameType
 
-from .losers import current_branch
+from . import skippedcleanups
+from .errors import CallError
+from .losers import BranchTask, current_branch
 from .protocol.callboard.host.v1.workflow_pb2 import WorkflowRequest, WorkflowResponse
 from .workflowfailure import STOPS
 
@@ -28,6 +32,36 @@ def check_postponed(request: WorkflowRequest, warn: Callable[[str, str], None]) 
             f"{request.name!r} has not run; move that clean-up into the function, or use undo",
         )
     raise asyncio.CancelledError
+
+
+def on_future(creator: FrameType) -> None:
+    """Notes a task that the function has passed to `asyncio.shield`."""
+    if creator.f_code is asyncio.shield.__code__:
+        task = creator.f_locals.get("inner")
+        if isinstance(task, BranchTask):
+            task.has_native_shield = True
+
+
+def check_stopped(
+    request: WorkflowRequest, response: WorkflowResponse, warn: Callable[[str, str], None]
+) -> None:
+    """Warns if the node has stopped a clean-up that asyncio alone would have let finish."""
+    reason = response.error.reason
+    if reason not in STOPS or request.shielded:
+        return
+    kind = request.WhichOneof("request")
+    handled = sys.exception()
+    is_cleanup = isinstance(handled, CallError) and handled.reason in STOPS
+    task = current_branch()
+    if kind in _BOUNDED and (is_cleanup or (task is not None and task.has_native_shield)):
+        warn(
+            "STEP_NOT_AWAITED",
+            f"the {kind} {request.name!r} was stopped, although it is a clean-up or is in "
+            "asyncio.shield; request it with wf.shielded() to protect it from the run's "
+            "cancellation and from a lost race",
+        )
+    elif reason == "RUN_CANCELLED":
+        skippedcleanups.check_cancellation(warn)
 
 
 async def await_outcome(

@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextvars import Context, copy_context
 from typing import Any
 
-from . import codemonitor, outlivingwork, stablesets
+from . import cleanups, codemonitor, outlivingwork, stablesets
 from .branches import OWNER, Branches, outside
 from .outlivingwork import WORK
 from .racebranches import ENCLOSING
@@ -100,6 +100,7 @@ class _Hooks:
                 work.on_future(future, sys._getframe(1))
             return future
         future = owner.create_future()
+        cleanups.on_future(sys._getframe(1))
         for branch in ENCLOSING.get():
             branch.add_future(future, sys._getframe(1))
         return future

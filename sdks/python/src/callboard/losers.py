@@ -24,6 +24,8 @@ class BranchTask(NumberedTask):
     #: True once the node has stopped one of the task's operations.
     is_stopped = False
     has_postponed_cancel = False
+    #: True once the function has passed the task to `asyncio.shield`.
+    has_native_shield = False
     _is_read = False
     _is_read_by_function = False
 

@@ -1,30 +1,30 @@
-"""Finds the clean-up that a restart skips. It runs only after the execution has ended, when the
-node accepts no more warnings, so the source must show it in advance.
+"""Finds the clean-up that a restart or a cancellation skips. It does not run while the node accepts
+warnings, so the source must show it in advance.
 """
 
 import ast
+import contextlib
 import functools
 import inspect
 import linecache
 import os
+import re
 from collections.abc import Callable, Iterator
 from types import FrameType
 
 from .errorhandlers import is_of_sdk
 
 _CACHED_PLACES_MAX = 256
+#: A block with such a handler has probably been written for the run's cancellation too.
+_CATCHES_CALL_ERROR = re.compile(r"\b(CallError|BaseException)\b")
 _FUNCTIONS = (ast.AsyncFunctionDef, ast.FunctionDef, ast.Lambda)
 
 type _Block = ast.Try | ast.TryStar | ast.AsyncWith
 
 
-def check(handle_class: type, warn: Callable[[str, str], None]) -> None:
+def check_restart(handle_class: type, warn: Callable[[str, str], None]) -> None:
     """Warns if a caller of `restart` is inside a block that ends with an operation."""
-    try:
-        place = _find_block(handle_class)
-    except Exception:  # The parser can also fail for a valid file, with a SystemError for example.
-        return
-    if place is not None:
+    if place := _find_block(functools.partial(_ends_with_operation, handle=handle_class)):
         warn(
             "STEP_NOT_AWAITED",
             f"the clean-up of the block at {place} has not run, because a restart takes effect at "
@@ -32,12 +32,24 @@ def check(handle_class: type, warn: Callable[[str, str], None]) -> None:
         )
 
 
-def _find_block(handle_class: type) -> str | None:
-    for frame in _callers():
-        file = frame.f_code.co_filename
-        for block in _enclosing_blocks(file, frame.f_lineno):
-            if _ends_with_operation(block, frame, handle_class):
-                return f"{os.path.basename(file)}:{block.lineno}"
+def check_cancellation(warn: Callable[[str, str], None]) -> None:
+    """Warns if a cancelled operation is inside a block that expects asyncio's cancellation."""
+    if place := _find_block(_cleans_up_after_task_cancellation):
+        warn(
+            "STEP_NOT_AWAITED",
+            f"the clean-up of the block at {place} has not run, because a cancelled run raises "
+            "CallError and not CancelledError; catch CallError too, or use finally or undo",
+        )
+
+
+def _find_block(matches: Callable[[_Block, FrameType], bool]) -> str | None:
+    # The parser can also fail for a valid file, with a SystemError for example.
+    with contextlib.suppress(Exception):
+        for frame in _callers():
+            file = frame.f_code.co_filename
+            for block in _enclosing_blocks(file, frame.f_lineno):
+                if matches(block, frame):
+                    return f"{os.path.basename(file)}:{block.lineno}"
     return None
 
 
@@ -63,11 +75,7 @@ def _enclosing_blocks(file: str, line: int) -> tuple[_Block, ...]:
             continue
         if isinstance(node, _FUNCTIONS):
             blocks.clear()
-        elif isinstance(node, ast.AsyncWith) or (
-            isinstance(node, (ast.Try, ast.TryStar))
-            and node.finalbody
-            and line < node.finalbody[0].lineno
-        ):
+        elif isinstance(node, (ast.AsyncWith, ast.Try, ast.TryStar)):
             blocks.append(node)
     return tuple(blocks)
 
@@ -77,7 +85,22 @@ def _ends_with_operation(block: _Block, frame: FrameType, handle: type) -> bool:
         parts = [part for item in block.items for part in ast.walk(item.context_expr)]
         names = (part.id for part in parts if isinstance(part, ast.Name))
         return any(isinstance(frame.f_locals.get(name), handle) for name in names)
-    parts = [part for statement in block.finalbody for part in ast.walk(statement)]
+    cleanup = block.finalbody
+    return bool(cleanup) and frame.f_lineno < cleanup[0].lineno and _awaits_operation(cleanup)
+
+
+def _cleans_up_after_task_cancellation(block: _Block, frame: FrameType) -> bool:
+    if isinstance(block, ast.AsyncWith) or frame.f_lineno > (block.body[-1].end_lineno or 0):
+        return False
+    classes = {it: ast.unparse(it.type) if it.type else "BaseException" for it in block.handlers}
+    if any(_CATCHES_CALL_ERROR.search(names) for names in classes.values()):
+        return False
+    handlers = (it for it, names in classes.items() if "CancelledError" in names)
+    return any(_awaits_operation(it.body) and "Exception" not in classes[it] for it in handlers)
+
+
+def _awaits_operation(statements: list[ast.stmt]) -> bool:
+    parts = [part for statement in statements for part in ast.walk(statement)]
     calls = (part.value for part in parts if isinstance(part, ast.Await))
     # Joining a cancelled task is not an operation.
     return any(isinstance(it, ast.Call) and not _only_joins(it) for it in calls)

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from typing import Any, NoReturn, TypeVar, TypeVarTuple, Unpack, overload
 
-from . import captured, errorclasses, receivers, sentlosses, skippedcleanups
+from . import captured, cleanups, errorclasses, receivers, sentlosses, skippedcleanups
 from .actor import default_codec
 from .codec import Codec, JsonCodec, ReplyCodec, any_payload
 from .declarations import CallHistory, Tool
@@ -286,7 +286,7 @@ class Workflow:
         execution = self._execution
         payload = execution.encode(execution.definition.input, value)
         sentlosses.check_input(execution.definition, value, execution.warn)
-        skippedcleanups.check(Workflow, execution.warn)
+        skippedcleanups.check_restart(Workflow, execution.warn)
         _checked(execution, await execution.request(pb.WorkflowRequest(restart=payload)))
         raise AssertionError("the node ends the execution instead of accepting a restart")
 
@@ -323,7 +323,9 @@ class Workflow:
     async def _request(
         self, name: str, body: StepBody | None = None, is_foreign: bool = False, **fields: Any
     ) -> pb.WorkflowResponse:
-        response = await self._execution.request(self._message(name, **fields), body)
+        request = self._message(name, **fields)
+        response = await self._execution.request(request, body)
+        cleanups.check_stopped(request, response, self._execution.warn)
         return _checked(self._execution, response, is_foreign)
 
 
