@@ -7,6 +7,8 @@ import type { Workflow } from "@callboard/sdk";
 import { ActorError, Code, defineWorkflow, silentLogger } from "@callboard/sdk";
 import { TestNode } from "@callboard/sdk/testing";
 import dayjs from "dayjs";
+import { DateTime } from "luxon";
+import moment from "moment";
 import { z } from "zod";
 
 const node = await TestNode.start({ logger: silentLogger, alwaysReplay: true });
@@ -64,6 +66,13 @@ const FUNCTIONS: Record<string, [run: (wf: Workflow) => Promise<unknown>, warnin
   "a numbered step that gets another function": [(wf) => numbered(wf, executions++ === 0 ? reserve : charge), /^ARGUMENTS_CHANGED: .*"activity-0" has captured other values/],
   "a numbered step that keeps its function": [(wf) => numbered(wf, reserve), /^$/],
   "the time from Day.js": [async (wf) => wf.step("read", String.bind(null, dayjs().isBefore(0))), /^NATIVE_CLOCK: The function calls new Date\(\) at workflow-captures/],
+  "the time from Luxon": [async () => DateTime.now().year, /^NATIVE_CLOCK: The function calls Date.now at workflow-captures/],
+  "a fixed time in Luxon": [async () => DateTime.fromISO("2020-02-01").plus({ days: 1 }).day, /^$/],
+  "the time from Moment": [async () => moment().year(), /^NATIVE_CLOCK: The function calls Date.now at workflow-captures/],
+  "a fixed time in Moment": [async () => moment("2020-02-01", "YYYY-MM-DD").add(1, "day").date(), /^$/],
+  "a patch without await": [async (wf) => Boolean(wf.patched("fee")) && wf.step("pay", () => 1), /^STEP_NOT_AWAITED: The function has not awaited the result of patched "fee"/],
+  "an awaited patch": [async (wf) => (await wf.patched("fee")) && wf.step("pay", () => 1), /^$/],
+  "a step that is retried without a limit": [async (wf) => wf.step("poll", () => 1, { retry: { attempts: Infinity } }), /^$/],
   "a stored time in Day.js": [async (wf) => dayjs(await wf.now("now")).add(1, "day").toDate() instanceof Date, /^$/],
   "a random value": [
     (wf) => {

@@ -1,6 +1,7 @@
 /** Finds the place in the user's code from which the SDK was called. */
 
 const FRAME = /([^\s(]+):(\d+):(\d+)\)?$/;
+const FRAMES_MAX = 20;
 const PACKAGE = /.*\/node_modules\/([^/]+)\//;
 
 export interface Frame {
@@ -21,7 +22,7 @@ export interface CallSite {
 
 /** Returns the place of the call, or that of `thrown`. */
 export function callSite(thrown?: Error): CallSite {
-  const current = framesOf(new Error());
+  const current = framesOf(deepError());
   const frames = thrown === undefined ? current : framesOf(thrown);
   const own = current[0]?.file.replace(/workflow\/call-site\.\w+$/, "") ?? "";
   const isUsers = ({ file }: { file: string }): boolean => !file.startsWith(own) && !file.startsWith("node:") && !file.includes("/node_modules/");
@@ -31,6 +32,15 @@ export function callSite(thrown?: Error): CallSite {
   const [library, other] = new Set(between.map(({ file }) => PACKAGE.exec(file)?.[1]));
   const place = user ? ` at ${user.file.slice(user.file.lastIndexOf("/") + 1)}:${user.line}` : "";
   return { place, isOfLibrary: caller !== user || user === undefined, library: other === undefined ? library : undefined, frame: user };
+}
+
+/** The default of ten frames can end inside a library, before the user's code. */
+function deepError(): Error {
+  const limit = Error.stackTraceLimit;
+  Reflect.set(Error, "stackTraceLimit", FRAMES_MAX);
+  const error = new Error();
+  Reflect.set(Error, "stackTraceLimit", limit);
+  return error;
 }
 
 function framesOf({ stack }: Error): Frame[] {

@@ -79,6 +79,8 @@ type Given<Args extends unknown[]> = [Args][Args extends unknown ? 0 : never];
 const STATUS_BYTES_MAX = 16 * 1_024;
 const DEFAULT_STEP = create(StepOperationSchema);
 const CONTEXT_TYPE = "CallboardStep";
+/** The largest number of attempts that the protocol can express. */
+const ATTEMPTS_MAX = 2 ** 32 - 1;
 const RETRY_KEYS: readonly string[] = ["attempts", "pause", "maxPause", "reasons"] satisfies (keyof RetrySettings)[];
 /** Each unknown key is logged once, because every replay passes it again. */
 const loggedRetryKeys = new Set<string>();
@@ -241,6 +243,7 @@ export class Workflow<Signals = AnySignals, Input = unknown, Status = unknown> {
     const patches = (this.#execution.patches ??= new Map());
     const outcome = patches.get(operation.name) ?? this.#request(operation, { case: "patch", value: EMPTY }, ({ response }) => response.value === true);
     patches.set(operation.name, outcome);
+    this.#execution.branches.unread.addPatch(operation.name, outcome);
     return outcome;
   }
 
@@ -388,7 +391,8 @@ function settingsOf({ retry, timeout, limit }: StepOptions<never>): StepOperatio
   if ((retry ?? timeout ?? limit) === undefined) {
     return DEFAULT_STEP;
   }
-  const fields = { timeoutMs: millis(timeout), ...(retry && { retry: retryPolicyOf(retry) }), ...(limit && { limit: flowLimitOf(limit) }) };
+  const policy = retry?.attempts === Infinity ? { ...retry, attempts: ATTEMPTS_MAX } : retry;
+  const fields = { timeoutMs: millis(timeout), ...(policy && { retry: retryPolicyOf(policy) }), ...(limit && { limit: flowLimitOf(limit) }) };
   const settings = create(StepOperationSchema, fields);
   // Reject invalid numbers now, because an eager step's request is encoded after its body has started.
   toBinary(StepOperationSchema, settings);

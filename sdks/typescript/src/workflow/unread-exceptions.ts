@@ -16,6 +16,7 @@ export class UnreadExceptions {
   readonly #branches: Branches;
   readonly #rejections = new Map<Promise<unknown>, unknown>();
   readonly #failedCleanups: unknown[] = [];
+  readonly #patches = new Map<string, Promise<boolean>>();
 
   constructor(branches: Branches) {
     this.#branches = branches;
@@ -38,11 +39,20 @@ export class UnreadExceptions {
     this.#failedCleanups.push(thrown);
   }
 
+  /** Adds the outcome of `patched`. A condition without `await` would always choose the new code. */
+  addPatch(name: string, outcome: Promise<boolean>): void {
+    this.#patches.set(name, outcome);
+  }
+
   /** Warns of the unread bugs. An operation's error or an ActorError may be read until the normal end. */
   report(isNormalEnd: boolean): void {
     const isUnread = (promise: Promise<unknown>): boolean => (promise instanceof OperationPromise ? isNormalEnd && !promise.isRead : !handledLate?.has(promise));
     const unread = [...this.#rejections].filter(([promise]) => isUnread(promise)).map(([, thrown]) => thrown);
     unread.forEach((thrown) => this.warn(thrown));
+    const [patch] = [...this.#patches].find(([, outcome]) => outcome instanceof OperationPromise && !outcome.isRead) ?? [];
+    if (isNormalEnd && patch !== undefined) {
+      this.#branches.warn("STEP_NOT_AWAITED", `The function has not awaited the result of patched "${patch}". Write "await wf.patched(...)", because a promise always counts as true.`);
+    }
     if (isNormalEnd) {
       [...unread, ...this.#failedCleanups].forEach((thrown) => this.#warnOfFailure(thrown));
     }

@@ -2,7 +2,7 @@
 import { readFileSync } from "node:fs";
 
 import type { Branches } from "./branches.js";
-import type { Frame } from "./call-site.js";
+import type { CallSite, Frame } from "./call-site.js";
 import { callSite } from "./call-site.js";
 
 const CLOCK = { reason: "NATIVE_CLOCK", advice: "Use wf.now, or move the call into a step." };
@@ -12,11 +12,16 @@ const WARNINGS = { "Date.now": CLOCK, "new Date()": CLOCK, "Math.random": RANDOM
 const CHECKS_MAX = 100;
 const SITES_MAX = 1_000;
 const STATEMENT_LINES_MAX = 10;
-/** The packages that make these calls only for their result. Luxon and Moment also read the clock to parse a fixed time. */
+/** The packages that make these calls only for their result. */
 const VALUE_LIBRARIES = new Set<string | undefined>(["dayjs", "date-fns", "uuid", "ulid"]);
+/** These packages also read the clock to parse a fixed time, so only the calls that need the present count. */
+const CLOCK_CALLS = new Map<string | undefined, RegExp>([
+  ["luxon", /\.(now|local|utc)\(\)|\.(diffNow|toRelative\w*)\(/],
+  ["moment", /\bmoment(\.utc)?\(\)|\.(fromNow|toNow)\(/],
+]);
 const DATE = /\bDate\b(\(\))?/g;
 
-/** Whether the code at each place that has used `Date` reads the clock. */
+/** Whether the code at each place that has used `Date` or such a package reads the clock. */
 const clockSites = new Map<string, boolean>();
 
 export type UnstableCall = keyof typeof WARNINGS;
@@ -33,7 +38,7 @@ export class UnstableValues {
   /** Ignores most libraries, because loggers and tracers make these calls too. */
   check(call: UnstableCall): void {
     const site = ++this.#calls > CHECKS_MAX ? undefined : callSite();
-    if (site !== undefined && (!site.isOfLibrary || VALUE_LIBRARIES.has(site.library))) {
+    if (site !== undefined && (!site.isOfLibrary || VALUE_LIBRARIES.has(site.library) || needsPresent(site))) {
       this.#warn(call, site.place);
     }
   }
@@ -64,14 +69,25 @@ export class UnstableValues {
   }
 }
 
-function readsClock({ file, line, column }: Frame): boolean {
-  const key = `${file}:${line}:${column}`;
-  if (!clockSites.has(key) && clockSites.size < SITES_MAX) {
-    const [own = "", ...next] = readLines(file).slice(Number(line) - 1, Number(line) - 1 + STATEMENT_LINES_MAX);
-    const at = Number(column) - 1;
+function needsPresent({ library, frame }: CallSite): boolean {
+  const call = CLOCK_CALLS.get(library);
+  return call !== undefined && frame !== undefined && checkSource(frame, library, ([own = ""]) => call.test(own));
+}
+
+function readsClock(frame: Frame): boolean {
+  return checkSource(frame, "Date", ([own = "", ...next]) => {
+    const at = Number(frame.column) - 1;
     // The runtime attributes a read to the start of its statement, or to the last call of an arrow function's expression.
     const nearest = own[at - 1] === "." ? own.slice(0, at).match(DATE)?.at(-1) : [own.slice(at), ...next].join().match(DATE)?.[0];
-    clockSites.set(key, nearest === "Date()");
+    return nearest === "Date()";
+  });
+}
+
+/** Tests the lines that begin at a place, once for each subject. */
+function checkSource({ file, line, column }: Frame, subject: string | undefined, test: (lines: string[]) => boolean): boolean {
+  const key = `${subject}:${file}:${line}:${column}`;
+  if (!clockSites.has(key) && clockSites.size < SITES_MAX) {
+    clockSites.set(key, test(readLines(file).slice(Number(line) - 1, Number(line) - 1 + STATEMENT_LINES_MAX)));
   }
   return clockSites.get(key) === true;
 }
