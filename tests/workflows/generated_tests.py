@@ -77,6 +77,8 @@ def check(program, state, events, acknowledged):
         name = warning["message"].split('"')[1].split("/")[-1]
         if warning["reason"] == "RESULT_AFTER_TIMEOUT":
             assert "timeout_ms" in program.steps[name], warning
+        elif warning["reason"] == "SIGNAL_OVERTAKEN":
+            assert name in state["unread"], warning
         elif warning["reason"] == "ATTEMPT_LOST":
             assert "undo" in program.steps[name] and state["status"] != "completed", warning
         elif "has lost its race before it finished" in warning["message"]:

@@ -75,6 +75,16 @@ pub(super) fn check_unread(cx: &mut Context<'_>, state: &mut RunState) {
     warn(cx, state, "SIGNAL_REMOVED", text);
 }
 
+/// Checks a function that has returned.
+pub(super) fn check_overtaken(cx: &mut Context<'_>, state: &mut RunState, history: &History) {
+    let Some((unread, later)) = history.signals.find_overtaken() else { return };
+    let text = format!(
+        "the function has returned without a signal {unread:?} that arrived before the signal {later:?}, which it has \
+         received. To handle signals in their order, race them in one loop, and do each one's work after the race"
+    );
+    warn(cx, state, "SIGNAL_OVERTAKEN", text);
+}
+
 fn is_work(kind: Kind) -> bool {
     kind.has_effect() || kind == Kind::Limit
 }

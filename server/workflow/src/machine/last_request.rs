@@ -147,6 +147,7 @@ impl LastRequest {
             }
             _ if state.error.is_some() => None,
             _ => {
+                dropped_signals::check_overtaken(cx, state, history);
                 host.respond(cx, index, None);
                 return None;
             }

@@ -46,12 +46,12 @@ impl Patches {
     }
 
     /// Returns two patches of one name that have chosen the old and the new code. The iterations of a loop may do that, so
-    /// their scopes must differ in depth.
+    /// their scopes must differ in more than numbers.
     pub(super) fn first_split(&self) -> Option<(&String, &String)> {
-        let depth = |name: &String| name.matches('/').count();
+        let without_numbers = |name: &String| name.replace(|it: char| it.is_ascii_digit(), "");
         let mut pairs =
             self.firsts.values().filter_map(|[old, new]| old.as_ref().zip(new.as_ref()));
-        pairs.find(|(old, new)| depth(old) != depth(new))
+        pairs.find(|(old, new)| without_numbers(old) != without_numbers(new))
     }
 
     /// Returns a patch that has chosen the new code, and that the code has left out.

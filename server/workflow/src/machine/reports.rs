@@ -65,13 +65,31 @@ pub(super) fn warn_of_overdue_result(
     at: usize,
     report: &StepReport,
 ) {
+    let cause = "after its timeout had aborted it, and the run uses that result. If its code catches the abort, it must raise \
+                 an error instead; otherwise, increase the timeout";
+    warn_of_late_result(cx, state, (at, report), cause);
+}
+
+/// Only a node can abort an attempt, so it has kept running.
+pub(super) fn warn_of_missed_timeout(
+    cx: &mut Context<'_>,
+    state: &mut RunState,
+    at: usize,
+    report: &StepReport,
+) {
+    let cause = "after its timeout, which no node could enforce during an interruption, and the run uses that result";
+    warn_of_late_result(cx, state, (at, report), cause);
+}
+
+fn warn_of_late_result(
+    cx: &mut Context<'_>,
+    state: &mut RunState,
+    (at, report): (usize, &StepReport),
+    cause: &str,
+) {
     let pending = &state.waiting.0[at];
     if pending.stop.is_none() && matches!(report.outcome, Some(step_report::Outcome::Value(_))) {
-        let text = format!(
-            "the step {:?} has returned a result after its timeout had aborted it, and the run uses that result. If its code \
-             catches the abort, it must raise an error instead; otherwise, increase the timeout",
-            pending.name
-        );
+        let text = format!("the step {:?} has returned a result {cause}", pending.name);
         warn(cx, state, "RESULT_AFTER_TIMEOUT", text);
     }
 }

@@ -13,6 +13,15 @@ pub(super) fn count_unread(counts: &mut BTreeMap<String, u32>, name: &str) {
     }
 }
 
+/// A wait that has received a signal.
+#[derive(Clone, Copy, Debug)]
+struct Receipt {
+    /// The number of the signal's entry.
+    arrival: u64,
+    since: i64,
+    ended_at: i64,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Signals {
     /// The unread signals, by name and by the number of their entry.
@@ -20,6 +29,8 @@ pub(super) struct Signals {
     /// For each scope whose latest operation has received a signal, that signal and the number of its entry. Only
     /// format 1 needs this, because it gave signals to waits that had already lost a race.
     latest: BTreeMap<String, (u64, Entry)>,
+    /// The latest receipt of each signal.
+    receipts: BTreeMap<String, Receipt>,
     counts: BTreeMap<String, u32>,
     bytes: u64,
     has_delivered: bool,
@@ -61,6 +72,18 @@ impl Signals {
         !self.is_empty() && self.latest_at > time
     }
 
+    /// Returns an unread signal, and a later one that another branch has received while the first one's listener was busy.
+    pub(super) fn find_overtaken(&self) -> Option<(&str, &str)> {
+        let (later, latest) = self.receipts.iter().max_by_key(|(_, it)| it.arrival)?;
+        let is_overtaken = |name: &&String| {
+            // A function that waits for the two in sequence has only ignored a repeated signal.
+            let is_parallel = |it: &Receipt| latest.since <= it.since || latest.since < it.ended_at;
+            self.receipts.get(*name).is_some_and(is_parallel)
+                && self.arrival(name).is_some_and(|it| it < latest.arrival)
+        };
+        Some((self.counts.keys().find(is_overtaken)?, later))
+    }
+
     fn first_key(&self, name: &str) -> Option<&(String, u64)> {
         let (key, _) = self.unread.range((name.to_owned(), 0)..).next()?;
         (key.0 == name).then_some(key)
@@ -96,6 +119,8 @@ impl Signals {
             self.latest.remove(scope);
         }
         let (number, signal) = entry.has_received_signal().then(|| self.take(&entry.target))??;
+        let receipt = Receipt { arrival: number, since: entry.since, ended_at: entry.at };
+        self.receipts.insert(entry.target.clone(), receipt);
         self.latest.extend(
             scope.filter(|_| !entry.ordered).map(|scope| (scope.to_owned(), (number, signal))),
         );

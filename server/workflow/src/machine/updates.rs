@@ -256,7 +256,8 @@ fn on_detached(
     let pending = &mut state.waiting.0[at];
     let had_disconnected = pending.disconnect.take().is_some();
     cx.changes.must_save |= had_disconnected;
-    if let Some(ended_at) = late_reports::ended_at(&update, cx.now) {
+    let ended_at = late_reports::ended_at(&update, cx.now);
+    if let Some(ended_at) = ended_at {
         pending.delay.on_ended(ended_at);
         pending.delay.resume(cx.now.wall);
     } else if update.report.as_ref().is_none_or(|it| had_disconnected && it.outcome.is_some()) {
@@ -288,6 +289,10 @@ fn on_detached(
         }
         Some(report) => {
             let report = if pending.stop.is_some() { reports::after_stop(report) } else { report };
+            let timeout_at = pending.timeout_at.saturating_add_unsigned(cx.now.offset_ms);
+            if ended_at.is_some_and(|it| it > timeout_at) {
+                reports::warn_of_missed_timeout(cx, state, at, &report);
+            }
             reports::apply(cx, &mut state.waiting, at, report, update.retry.as_ref());
         }
     }

@@ -174,6 +174,10 @@ impl Fixture {
         self.request("", Request::Idle(self.check))
     }
 
+    pub(crate) fn warnings(&self) -> Vec<&str> {
+        self.run.state().warnings.iter().map(|it| it.reason.as_str()).collect()
+    }
+
     pub(crate) fn blocked(&self) -> Option<[&str; 3]> {
         let blocked = self.run.state().blocked.as_ref()?;
         Some([&blocked.reason, &blocked.recorded, &blocked.requested])

@@ -131,3 +131,18 @@ fn a_prompt_report_does_not_wait() {
     assert!(send_report(&mut flow, STEPS[0], 1_000));
     assert_eq!(events(&flow), ["a"]);
 }
+
+#[test]
+fn a_step_that_outlasts_its_timeout_during_an_outage_warns() {
+    for (ended_ms, expected) in [(4_000, &[][..]), (6_000, &["RESULT_AFTER_TIMEOUT"])] {
+        let mut flow = Fixture::start();
+        let limited =
+            StepOperation { sends_updates: true, timeout_ms: 5_000, ..Default::default() };
+        flow.request("a", Request::Step(limited));
+        let mut flow = flow.after_outage(OUTAGE_MS);
+        send_report(&mut flow, ("a", ended_ms), OUTAGE_MS);
+        flow.wait(TAKEOVER_MS);
+        assert_eq!(events(&flow), ["a"]);
+        assert_eq!(flow.warnings(), expected);
+    }
+}

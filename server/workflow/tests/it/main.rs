@@ -11,4 +11,5 @@ mod limits;
 mod patches;
 mod replay;
 mod requests_in_transit;
+mod signals;
 mod timers;

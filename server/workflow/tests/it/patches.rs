@@ -26,3 +26,19 @@ fn the_first_new_outcome_does_not_overtake_the_patch_of_another_branch() {
     let responses = flow.request("p", Request::Patch(Default::default()));
     assert!(!responses.contains(&("p".to_owned(), Some(Response::Patched(true)))));
 }
+
+#[test]
+fn one_patch_with_different_answers_warns_unless_it_is_in_a_loop() {
+    for (old, new, expected) in
+        [("pay/p", "settle/p", &["PATCH_SPLIT"][..]), ("item-9/p", "item-10/p", &[])]
+    {
+        let mut flow = Fixture::start();
+        flow.run_step("charge", "1");
+        let mut flow = flow.after_crash();
+        flow.request(old, Request::Patch(Default::default()));
+        flow.request("charge", step());
+        flow.request(new, Request::Patch(Default::default()));
+        flow.request("", Request::Finish(Default::default()));
+        assert_eq!(flow.warnings(), expected);
+    }
+}
