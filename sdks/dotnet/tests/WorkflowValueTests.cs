@@ -164,7 +164,7 @@ internal static class WorkflowValueTests
                     : wf.ChildAsync("quote", new WorkflowRef<string, TOld>(nameof(Quoter)), ""));
                 await wf.SleepAsync("deploy", Day);
                 return "";
-            })));
+            })), alwaysReplay: true);
             await Run(node).StartAsync("");
             await node.SettleAsync();
             isDeployed = true;
