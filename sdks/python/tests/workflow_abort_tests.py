@@ -2,6 +2,7 @@
 
 import asyncio
 import sys
+import threading
 from asyncio.subprocess import PIPE
 from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -10,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from callboard import ActorError, Code, Workflow, workflow
-from real_node import served, until
+from real_node import TIMEOUT, served, until
 
 #: Takes effect after the undo, unless that waits for it. It first writes more than a pipe holds.
 BOOK = """
@@ -70,3 +71,26 @@ async def an_undo_waits_for_the_work_of_an_aborted_step(
         with pytest.raises(ActorError, match="SOLD_OUT"):
             await trip.ref(client, "r").run()
     assert (tmp_path / "undone").read_text() == "True"
+
+
+async def a_heartbeat_stops_the_thread_of_an_aborted_step(server: str) -> None:
+    started, finished = threading.Event(), threading.Event()
+
+    @workflow
+    async def copying(wf: Workflow, _: None) -> None:
+        def copy() -> None:
+            wf.attempt.heartbeat(1)
+            started.set()
+            wf.attempt.aborted.wait(TIMEOUT)
+            wf.attempt.heartbeat(2)
+            finished.set()
+
+        await wf.step("copy", copy)
+
+    async with served(server, copying) as client:
+        run = copying.ref(client, "r")
+        await run.start()
+        await asyncio.to_thread(started.wait, TIMEOUT)
+        await run.cancel()
+        await until(run.status, lambda status: status["status"] == "cancelled")
+    assert not finished.is_set()

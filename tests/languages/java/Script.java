@@ -29,6 +29,7 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.UUID;
+import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.TimeUnit;
@@ -241,8 +242,9 @@ record Script(Workflow<JsonNode> wf, String scope, Notes notes) {
       step.heartbeat(body.get("checkpoint"));
     }
     for (int item = 1; body.path("counts").asBoolean() && step.attempt() == 1; item++) {
-      step.heartbeat(item);
-      if (step.cancellation().isCancelled()) {
+      try {
+        step.heartbeat(item);
+      } catch (CancellationException e) {
         break;
       }
       append(event.put("event", "counted"));

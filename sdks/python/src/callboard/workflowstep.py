@@ -50,7 +50,8 @@ class Attempt:
 
     def heartbeat(self, checkpoint: object = None) -> None:
         """Records the step's progress for its next attempt. It does not wait, and is thread-safe.
-        Raises ValueError for more than 16 KiB.
+        Raises ValueError for more than 16 KiB. In a thread, it then raises CancelledError if the
+        attempt is aborted.
         """
         payload = StepCodec().encode(checkpoint)
         if (size := len(payload.data)) > CHECKPOINT_BYTES_MAX:
@@ -58,6 +59,8 @@ class Attempt:
             raise ValueError(f"the checkpoint has {size} bytes, the limit is {limit}; store less")
         if checkpoint is not None and self._save is not None:
             self._save(payload)
+        if self.aborted.is_set() and asyncio._get_running_loop() is None:
+            raise asyncio.CancelledError
 
 
 ATTEMPT: ContextVar[Attempt | None] = ContextVar("callboard_attempt", default=None)

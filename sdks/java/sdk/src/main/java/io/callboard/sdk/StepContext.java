@@ -58,9 +58,14 @@ public final class StepContext {
     return this;
   }
 
-  /** Records the step's progress, as JSON or a protobuf message of at most 16 KiB, for the next attempt. */
+  /**
+   * Records the step's progress, as JSON or a protobuf message of at most 16 KiB, for the next attempt.
+   *
+   * @throws java.util.concurrent.CancellationException after that, if the attempt must stop
+   */
   public void heartbeat(Object checkpoint) {
     heartbeats.accept(checkpoint);
+    cancellation.throwIfCancelled();
   }
 
   /** Returns the last heartbeat of the earlier attempts. */

@@ -10,10 +10,12 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.locks.LockSupport;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
@@ -220,5 +222,52 @@ class WorkflowRacesTest {
     old.signal(BID, "a");
     assertEquals("a[]", run("new", "a").result());
     assertEquals("a[nap, audit]", old.result());
+  }
+
+  @Test
+  void joiningACancelledBranchWaitsForItsCleanUp() {
+    serve((wf, input) -> {
+      List<String> done = new ArrayList<>();
+      var shared = wf.async(() -> wf.signal(BID));
+      var waiter = wf.async(shared::join);
+      var holder = wf.async(() -> {
+        try {
+          return nap(wf).join();
+        } finally {
+          done.add(wf.shielded().step("unlock", String.class, step -> "unlock"));
+          done.add(wf.shielded().step("audit", String.class, step -> "audit"));
+        }
+      });
+      for (var branch : List.of(waiter, holder)) {
+        branch.cancel(true);
+        assertThrows(CancellationException.class, branch::join);
+      }
+      done.add("lock again");
+      done.add(shared.join());
+      return done.toString();
+    });
+    assertEquals("[unlock, audit, lock again, a]", run("r", "a").result());
+  }
+
+  @Test
+  void aHeartbeatStopsAnAbortedStep() throws Exception {
+    CompletableFuture<Void> started = new CompletableFuture<>();
+    CompletableFuture<Void> ended = new CompletableFuture<>();
+    serve((wf, input) -> wf.step("copy", String.class, step -> {
+      try {
+        for (int page = 0; ; page++) {
+          step.heartbeat(page);
+          started.complete(null);
+          LockSupport.parkNanos(1_000_000);
+        }
+      } finally {
+        ended.complete(null);
+      }
+    }));
+    var run = node.client().workflow(SALE, "r");
+    run.start("");
+    started.get();
+    run.cancel("");
+    ended.get();
   }
 }

@@ -61,6 +61,26 @@ final class BranchCanceller {
     return operation.isCancelled();
   }
 
+  /**
+   * Waits while a cancelled branch has shielded operations. It does not wait for the branch's end, because nothing
+   * interrupts a wait for another branch.
+   */
+  void awaitCleanUp(Participant caller, Branch branch) {
+    BranchScheduler scheduler = requests.scheduler;
+    while (branch.cancelled && !branch.ended && !scheduler.isClosed()) {
+      if (decided.order == 0) {
+        scheduler.await(caller, List.of(decided));
+        continue;
+      }
+      scheduler.awaitOthers(caller);
+      List<Event> ends = requests.pending().filter(it -> it.owner != null && it.owner.nearest(branch::equals) != null).map(it -> it.ended).toList();
+      if (ends.isEmpty()) {
+        return;
+      }
+      scheduler.await(caller, ends);
+    }
+  }
+
   /** Completes an operation with the node's outcome, as soon as it is known whether its branch continues. */
   void deliver(Operation operation, WorkflowResponse response) {
     if (operation.isCancelled() && decided.order == 0) {

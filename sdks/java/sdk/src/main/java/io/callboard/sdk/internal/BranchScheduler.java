@@ -185,6 +185,13 @@ final class BranchScheduler {
     }
   }
 
+  /** Releases the lock until all other threads wait. No outcome is handed over in between. */
+  void awaitOthers(Participant caller) {
+    Event turn = new Event();
+    outcomes.addFirst(() -> fire(turn));
+    await(caller, List.of(turn));
+  }
+
   /** Makes an event happen. Its waiters run after the next {@link #await} or {@link #dispatch}. */
   void fire(Event event) {
     event.order = event.order == 0 ? ++events : event.order;

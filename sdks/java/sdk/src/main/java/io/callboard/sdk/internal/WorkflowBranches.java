@@ -140,6 +140,9 @@ public final class WorkflowBranches {
         onRead(future);
         scheduler.await(scheduler.caller(), List.of(completionOf(future)));
       }
+      if (future instanceof BranchFuture<?> own && own.source != null && own.source.future == own && scheduler.isOnScheduledThread()) {
+        requests.canceller.awaitCleanUp(scheduler.caller(), own.source);
+      }
       onRead(future);
       unread.onRead(future);
     });

@@ -36,7 +36,7 @@ final class WorkflowRequests {
     final WorkflowRequest.Builder request;
     /** Starts an attempt. It is null unless the operation is a step. */
     private final BiConsumer<Operation, StepAttempt> starter;
-    private final Event ended = new Event();
+    final Event ended = new Event();
     /** Null if no branch cancels the operation. */
     Branch branch;
     /** The branch that waits for the operation, or null for a native thread. */
