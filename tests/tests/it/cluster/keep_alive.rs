@@ -27,6 +27,8 @@ use super::{Client, Fleet, Hosts, RECOVERY_TIMEOUT, fleet, traffic::channel};
 const PAUSES_MS: [u64; 3] = [0, 5, 200];
 /// The timeout of a gRPC call: an SDK's default.
 const TIMEOUT_MS: u32 = 30_000;
+/// On a busy machine, tonic can also queue the retry of an unsent request on the connection that is closing.
+const UNSENT_RETRIES_MAX: usize = 3;
 /// The number of actors.
 const KEYS: usize = 24;
 /// The number of nodes, each of which is restarted once.
@@ -108,13 +110,13 @@ async fn grpc_client(address: String, pause: Duration, progress: Arc<Progress>) 
             let request = call("Counter", &format!("k{key}"), "add", "1");
             client.clone().invoke(InvokeRequest { timeout_ms: TIMEOUT_MS, ..request }).await
         };
-        let result = match send().await {
-            Err(status) if is_unsent(&status) => {
-                progress.unsent.fetch_add(1, Relaxed);
-                send().await
+        let mut result = send().await;
+        progress.unsent.fetch_add(usize::from(result.as_ref().is_err_and(is_unsent)), Relaxed);
+        for _ in 0..UNSENT_RETRIES_MAX {
+            if result.as_ref().is_err_and(is_unsent) {
+                result = send().await;
             }
-            result => result,
-        };
+        }
         result.map_err(io::Error::other)?;
         tokio::time::sleep(pause).await;
     }
