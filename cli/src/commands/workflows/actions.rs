@@ -287,8 +287,14 @@ pub(super) fn note_repeats(
         return confirmation;
     };
     global.reporter().note(&format!("{done} {run}; it repeats {repeats}"));
-    let confirmation =
+    let mut confirmation =
         confirmation.with("repeats", repeats.repeats).with("moreRepeats", repeats.more_repeats);
+    if repeats.omits_signals {
+        global.reporter().note(
+            "it lacks the signals that its source had not received at that point; send those again that it needs",
+        );
+        confirmation = confirmation.with("omitsSignals", true);
+    }
     if repeats.incomplete { confirmation.with("incomplete", true) } else { confirmation }
 }
 

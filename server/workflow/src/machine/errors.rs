@@ -21,6 +21,9 @@ pub struct Repeats {
     /// True if other operations may run again too, because format 1 does not record them.
     #[serde(default, skip_serializing_if = "is_default")]
     pub incomplete: bool,
+    /// True if a fork lacks signals that its source has accepted.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub omits_signals: bool,
 }
 
 impl Repeats {

@@ -125,8 +125,8 @@ pub(super) fn check_patches(cx: &mut Context<'_>, state: &mut RunState, history:
     }
     if let Some((old, new)) = history.patches.first_split() {
         let text = format!(
-            "the run has taken the old path at `patched` {old:?}, and the new path at {new:?}, because each scope has its own \
-             answer. If both guard one change, call `patched` once, and pass its result on"
+            "the run has taken the old path at `patched` {old:?}, and the new path at {new:?}, which it had answered \
+             before. If both guard one change, call `patched` once, and pass its result on"
         );
         warn(cx, state, "PATCH_SPLIT", text);
     }

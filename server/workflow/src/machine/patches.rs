@@ -21,8 +21,7 @@ impl Patches {
     pub(super) fn on_ended(&mut self, entry: &Entry, rank: Rank) {
         let is_new = entry.value == Some(Value::json(&true));
         self.answers.insert(entry.name.clone(), is_new);
-        let name = entry.name.rsplit('/').next().unwrap_or_default();
-        let firsts = self.firsts.entry(name.to_owned()).or_default();
+        let firsts = self.firsts.entry(unscoped(&entry.name).to_owned()).or_default();
         firsts[usize::from(is_new)].get_or_insert_with(|| entry.name.clone());
         if is_new && !entry.is_optional {
             self.new.insert(rank, entry.name.clone());
@@ -45,17 +44,22 @@ impl Patches {
         self.answers.get(name).copied()
     }
 
-    /// Returns two patches of one name that have chosen the old and the new code. The iterations of a loop may do that, so
-    /// their scopes must differ in more than numbers.
+    /// Returns true if a patch of this name has chosen the old code in any scope. A loop must not change its code halfway.
+    pub(super) fn has_chosen_old(&self, name: &str) -> bool {
+        self.firsts.get(unscoped(name)).is_some_and(|[old, _]| old.is_some())
+    }
+
+    /// Returns two patches of one name that have chosen the old and the new code.
     pub(super) fn first_split(&self) -> Option<(&String, &String)> {
-        let without_numbers = |name: &String| name.replace(|it: char| it.is_ascii_digit(), "");
-        let mut pairs =
-            self.firsts.values().filter_map(|[old, new]| old.as_ref().zip(new.as_ref()));
-        pairs.find(|(old, new)| without_numbers(old) != without_numbers(new))
+        self.firsts.values().find_map(|[old, new]| old.as_ref().zip(new.as_ref()))
     }
 
     /// Returns a patch that has chosen the new code, and that the code has left out.
     pub(super) fn first_ignored(&self) -> Option<&String> {
         self.passed.first()
     }
+}
+
+fn unscoped(name: &str) -> &str {
+    name.rsplit('/').next().unwrap_or(name)
 }

@@ -126,8 +126,9 @@ impl Starter {
                 return sending::send(cx, state, at, call, history);
             }
             Request::Patch(_) => {
-                let is_new = Value::json(&history.is_past_earlier_executions());
-                return state.waiting.end(cx, at, Outcome::Value(is_new));
+                let is_new = history.is_past_earlier_executions()
+                    && !history.patches.has_chosen_old(&pending.name);
+                return state.waiting.end(cx, at, Outcome::Value(Value::json(&is_new)));
             }
             Request::Signal(wait)
                 if cx.has_old_nodes

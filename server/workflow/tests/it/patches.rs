@@ -27,18 +27,33 @@ fn the_first_new_outcome_does_not_overtake_the_patch_of_another_branch() {
     assert!(!responses.contains(&("p".to_owned(), Some(Response::Patched(true)))));
 }
 
+fn patch(flow: &mut Fixture, name: &str) -> bool {
+    let responses = flow.request(name, Request::Patch(Default::default()));
+    responses.contains(&(name.to_owned(), Some(Response::Patched(true))))
+}
+
 #[test]
-fn one_patch_with_different_answers_warns_unless_it_is_in_a_loop() {
-    for (old, new, expected) in
-        [("pay/p", "settle/p", &["PATCH_SPLIT"][..]), ("item-9/p", "item-10/p", &[])]
-    {
-        let mut flow = Fixture::start();
-        flow.run_step("charge", "1");
-        let mut flow = flow.after_crash();
-        flow.request(old, Request::Patch(Default::default()));
-        flow.request("charge", step());
-        flow.request(new, Request::Patch(Default::default()));
-        flow.request("", Request::Finish(Default::default()));
-        assert_eq!(flow.warnings(), expected);
-    }
+fn a_run_keeps_the_old_code_of_a_patch_in_every_scope() {
+    let mut flow = Fixture::start();
+    flow.run_step("0/add", "1");
+    let mut flow = flow.after_crash();
+    assert!(!patch(&mut flow, "0/cents"));
+    flow.request("0/add", step());
+    assert!(!patch(&mut flow, "1/cents"));
+    assert!(patch(&mut flow, "1/other"));
+    flow.request("", Request::Finish(Default::default()));
+    assert_eq!(flow.warnings(), [""; 0]);
+}
+
+#[test]
+fn a_patch_that_is_added_in_front_of_its_new_answer_warns() {
+    let mut flow = Fixture::start();
+    flow.run_step("charge", "1");
+    assert!(patch(&mut flow, "settle/p"));
+    let mut flow = flow.after_crash();
+    assert!(!patch(&mut flow, "pay/p"));
+    flow.request("charge", step());
+    assert!(patch(&mut flow, "settle/p"));
+    flow.request("", Request::Finish(Default::default()));
+    assert_eq!(flow.warnings(), ["PATCH_SPLIT"]);
 }
