@@ -77,7 +77,7 @@ async def a_heartbeat_stops_the_thread_of_an_aborted_step(server: str) -> None:
     started, finished = threading.Event(), threading.Event()
 
     @workflow
-    async def copying(wf: Workflow, _: None) -> None:
+    async def aborted_copy(wf: Workflow, _: None) -> None:
         def copy() -> None:
             wf.attempt.heartbeat(1)
             started.set()
@@ -87,8 +87,8 @@ async def a_heartbeat_stops_the_thread_of_an_aborted_step(server: str) -> None:
 
         await wf.step("copy", copy)
 
-    async with served(server, copying) as client:
-        run = copying.ref(client, "r")
+    async with served(server, aborted_copy) as client:
+        run = aborted_copy.ref(client, "r")
         await run.start()
         await asyncio.to_thread(started.wait, TIMEOUT)
         await run.cancel()

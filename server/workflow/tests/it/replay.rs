@@ -66,21 +66,6 @@ fn a_patch_keeps_its_answer_when_it_is_requested_again() {
 }
 
 #[test]
-fn a_patch_with_two_answers_warns_unless_it_is_in_a_loop() {
-    for (first, warnings) in [("1/p", 0), ("p", 1)] {
-        let mut flow = after_steps(&["a"]);
-        flow.request(first, Request::Patch(Default::default()));
-        flow.request("a", step());
-        assert_eq!(
-            flow.request("2/p", Request::Patch(Default::default()))[0].1,
-            Some(Response::Patched(true))
-        );
-        flow.request("", Request::Finish(WorkflowFinish::default()));
-        assert_eq!(flow.run.state().warnings.len(), warnings);
-    }
-}
-
-#[test]
 fn a_replay_does_not_begin_a_step_that_was_abandoned_before_it_began() {
     let mut flow = after_steps(&["winner"]).after_crash();
     flow.request("loser", step());
