@@ -92,6 +92,11 @@ var lostAssignments = map[string]sourceCase{
 		_, _ = callboard.Step(wf, "price", price)
 		return send(wf, "charge", total)
 	}},
+	"through a pointer that a decoder receives": {`assigns the variable "order"`, func(wf *workflow, _ basket) error {
+		order := &basket{}
+		_, _ = callboard.Step(wf, "load", func(*stepContext) (none, error) { return none{}, json.Unmarshal([]byte(`{"Total":7}`), order) })
+		return send(wf, "charge", order.Total)
+	}},
 	"through a local function in a branch": {`assigns the variable "done"`, func(wf *workflow, _ basket) error {
 		var done []string
 		record := func(name string) { done = append(done, name) }

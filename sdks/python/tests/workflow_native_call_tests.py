@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
 
+import pydantic
 import pytest
 
 from callboard import Workflow, codemonitor, workflow
@@ -27,6 +28,14 @@ pytestmark = pytest.mark.usefixtures("node_binary")
 @dataclass
 class Booking:
     id: uuid.UUID = field(default_factory=uuid.uuid4)
+
+
+class Ticket(pydantic.BaseModel):
+    id: uuid.UUID = pydantic.Field(default_factory=uuid.uuid4)
+
+
+class Event(pydantic.BaseModel):
+    at: datetime = pydantic.Field(default_factory=lambda: datetime.now(UTC))
 
 
 class Stamping(logging.Filter):
@@ -47,6 +56,8 @@ CALLS: dict[str, tuple[Callable[[], object], str]] = {
     ),
     "time": (lambda: time.time(), "NATIVE_CLOCK"),
     "default": (Booking, "NATIVE_RANDOM: the function calls uuid.uuid4"),
+    "model": (lambda: Ticket(), "NATIVE_RANDOM: the function calls uuid.uuid4"),
+    "model-time": (lambda: Event(), "NATIVE_CLOCK"),
     "random": (lambda: random.random(), "NATIVE_RANDOM"),
     "choice": (lambda: random.choice("ab"), "NATIVE_RANDOM"),
     "token": (lambda: secrets.token_hex(), "NATIVE_RANDOM"),
@@ -132,3 +143,16 @@ async def a_hash_that_a_step_updates_gives_a_warning() -> None:
         run = flow.ref(node.client, "r")
         await run.run()
         assert (await warnings_of(run)).startswith("ARGUMENTS_CHANGED")
+
+
+async def a_step_that_lists_the_items_of_a_set_gives_a_warning() -> None:
+    @workflow
+    async def flow(wf: Workflow, is_sorted: bool) -> None:
+        fruits = {"fig", "pear"}
+        await wf.step("quote", lambda it: [*it], sorted(fruits) if is_sorted else fruits)
+
+    async with TestNode(flow) as node:
+        for is_sorted in (False, True):
+            run = flow.ref(node.client, str(is_sorted))
+            await run.run(is_sorted)
+            assert ("ORDER_CHANGED" in await warnings_of(run)) != is_sorted

@@ -1,6 +1,6 @@
 /** Tests the warnings about the variables that a step captures, and about the fields that a schema drops. */
 import assert from "node:assert/strict";
-import { randomBytes, randomUUID } from "node:crypto";
+import { randomFillSync, randomUUID } from "node:crypto";
 import { after, test } from "node:test";
 
 import type { Workflow } from "@callboard/sdk";
@@ -66,6 +66,8 @@ const FUNCTIONS: Record<string, [run: (wf: Workflow) => Promise<unknown>, warnin
   "a numbered step that gets another function": [(wf) => numbered(wf, executions++ === 0 ? reserve : charge), /^ARGUMENTS_CHANGED: .*"activity-0" has captured other values/],
   "a numbered step that keeps its function": [(wf) => numbered(wf, reserve), /^$/],
   "the time from Day.js": [async (wf) => wf.step("read", String.bind(null, dayjs().isBefore(0))), /^NATIVE_CLOCK: The function calls new Date\(\) at workflow-captures/],
+  "the time from Temporal": [async () => String(Reflect.get(globalThis, "Temporal").Now.instant()), /^NATIVE_CLOCK: The function calls Temporal.Now at workflow-captures/],
+  "random bytes": [async () => crypto.getRandomValues(new Uint8Array(1)).length, /^NATIVE_RANDOM: The function calls getRandomValues at workflow-captures/],
   "the time from Luxon": [async () => DateTime.now().year, /^NATIVE_CLOCK: The function calls Date.now at workflow-captures/],
   "a fixed time in Luxon": [async () => DateTime.fromISO("2020-02-01").plus({ days: 1 }).day, /^$/],
   "the time from Moment": [async () => moment().year(), /^NATIVE_CLOCK: The function calls Date.now at workflow-captures/],
@@ -76,12 +78,12 @@ const FUNCTIONS: Record<string, [run: (wf: Workflow) => Promise<unknown>, warnin
   "a stored time in Day.js": [async (wf) => dayjs(await wf.now("now")).add(1, "day").toDate() instanceof Date, /^$/],
   "a random value": [
     (wf) => {
-      const key = randomBytes(8).toString("hex");
+      const key = randomFillSync(Buffer.alloc(8)).toString("hex");
       return wf.step("hold", () => key);
     },
     /^ARGUMENTS_CHANGED: .*"hold" has captured other values/,
   ],
-  "a random value in the arguments of a wrapper": [(wf) => inStep(wf, "hold", ({ key }) => key, { key: randomBytes(8).toString("hex") }), /^ARGUMENTS_CHANGED: .*"hold" has captured other values/],
+  "a random value in the arguments of a wrapper": [(wf) => inStep(wf, "hold", ({ key }) => key, { key: randomFillSync(Buffer.alloc(8)).toString("hex") }), /^ARGUMENTS_CHANGED: .*"hold" has captured other values/],
   "an object that a wrapper's function changes": [(wf) => inStep(wf, "enrich", (order) => (order.zip = 1), { zip: 0 }), /^ARGUMENTS_CHANGED: The step "enrich" captures "args"/],
   "a field that the step assigns": [
     (wf) => new (class {
@@ -159,7 +161,7 @@ const FUNCTIONS: Record<string, [run: (wf: Workflow) => Promise<unknown>, warnin
   ],
   "a random value in a local function": [
     async (wf) => {
-      const key = randomBytes(8).toString("hex");
+      const key = randomFillSync(Buffer.alloc(8)).toString("hex");
       const post = (path: string): string => `${path}/${key}`;
       await wf.step("hold", () => post("reserve"));
     },

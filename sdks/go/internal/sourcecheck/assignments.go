@@ -22,6 +22,9 @@ const (
 // writesThrough matches the functions that write to the pointers that they receive.
 var writesThrough = regexp.MustCompile(`^(Unmarshal|Decode|Scan|Sscan|Fscan|Fprint|Read|Get|Select|Find|First|Load|Store|Add)`)
 
+// decodes matches those among them whose pointer arguments are never services.
+var decodes = regexp.MustCompile(`^(Unmarshal|Decode|Scan)$`)
+
 // writesToFirst matches the functions that write to their first argument.
 var writesToFirst = regexp.MustCompile(`^(Copy|Fprint|Write|Execute|NewEncoder|NewWriter|Push|Pop|Init|Fix)`)
 
@@ -216,6 +219,8 @@ func targetsOf(p *program, node ast.Node, depth int) (targets []ast.Expr) {
 		address, _ := argument.(*ast.UnaryExpr)
 		if i == 0 && (isBuiltIn || sorts) || address != nil && address.Op == token.AND && writesThrough.MatchString(name) {
 			targets = append(targets, argument)
+		} else if _, isPointer := underlying(p.info.TypeOf(argument)).(*types.Pointer); isPointer && decodes.MatchString(name) {
+			targets = append(targets, &ast.StarExpr{Star: argument.Pos(), X: argument})
 		}
 	}
 	return targets

@@ -31,6 +31,8 @@ _UUIDS = ("uuid1", "uuid4", "uuid6", "uuid7")
 _PATH_METHODS = ("open", "read_text", "read_bytes", "write_text", "write_bytes", "iterdir")
 _TEMPORARY = ("__init__", "mkdtemp", "mkstemp", "NamedTemporaryFile", "TemporaryFile")
 _SHARED_RANDOM = vars(random)["_inst"]
+#: The module that calls the default factories of a Pydantic model.
+_MODELS = "pydantic.main"
 #: The modules that call the function and its branches. Others call its code to encode or to log.
 _CALLERS = ("callboard.execution", "callboard.workflows", "callboard.racebranches", "contextlib")
 
@@ -77,8 +79,11 @@ def report_start(kind: _Kind, frame: FrameType, warn: _Warn) -> None:
         generator = frame.f_locals.get("self")
         if generator is not _SHARED_RANDOM and not isinstance(generator, random.SystemRandom):
             return
-    if frame.f_back is not None:
-        report(kind, f"{module}.{frame.f_code.co_name}", frame.f_back, warn)
+    caller = frame.f_back
+    if caller is not None and module_of(caller) == _MODELS:
+        caller = caller.f_back
+    if caller is not None:
+        report(kind, f"{module}.{frame.f_code.co_name}", caller, warn)
 
 
 def report(kind: _Kind, function: str, caller: FrameType, warn: _Warn) -> None:
@@ -96,7 +101,7 @@ def _is_function_code(frame: FrameType | None) -> bool:
     if frame is None or is_foreign(frame):
         return False
     while frame is not None and module_of(frame) != "asyncio.events":
-        if is_foreign(frame) and module_of(frame) not in _CALLERS:
+        if is_foreign(frame) and module_of(frame) not in (*_CALLERS, _MODELS):
             return False
         frame = frame.f_back
     return True

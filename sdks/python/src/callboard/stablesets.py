@@ -51,6 +51,22 @@ def install(is_in_workflow: Callable[[], bool]) -> None:
     _TASKS._GatheringFuture.__hash__ = _hash_gathering
 
 
+def check_step(
+    name: str, arguments: tuple[object, ...], result: object, warn: Callable[[str, str], None]
+) -> None:
+    """Warns of a result that may list one value for each item of a set, in this process's order."""
+    if not isinstance(result, (list, tuple)) or len(result) < 2:
+        return
+    # The SDK's own subclasses have a stable order, and so do numbers.
+    sets: Iterable[Any] = (it for it in arguments if type(it) in (set, frozenset))
+    if any(len(it) == len(result) and not isinstance(next(iter(it)), int) for it in sets):
+        warn(
+            "ORDER_CHANGED",
+            f"the step {name!r} has received a set and returned a sequence of its length, but the "
+            "set has another order in another process; pass sorted(...), or return a dict",
+        )
+
+
 def _hash_gathering(future: Any) -> int:
     first = future
     while children := getattr(first, "_children", None):

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from typing import Any, NoReturn, TypeVar, TypeVarTuple, Unpack, overload
 
-from . import captured, cleanups, errorclasses, receivers, sentlosses, skippedcleanups
+from . import captured, cleanups, errorclasses, receivers, sentlosses, skippedcleanups, stablesets
 from .actor import default_codec
 from .codec import Codec, JsonCodec, ReplyCodec, any_payload
 from .declarations import CallHistory, Tool
@@ -148,7 +148,9 @@ class Workflow:
             check_checkpoint=result.check_checkpoint,
         )
         response = await self._request(name, code, step=step, has_undo=undo is not None)
-        return result.decode(response.value)
+        value = result.decode(response.value)
+        stablesets.check_step(self._prefix + name, arguments, value, execution.warn)
+        return value
 
     async def sleep(self, name: str, duration: Duration) -> None:
         """Waits for a timedelta or a number of seconds."""

@@ -42,8 +42,13 @@ export function watchForeignWaits(workflow: Code): void {
   wrap(AbortSignal, "timeout", abortTimer);
   wrap(Date, "now", unstable("Date.now"));
   wrap(Math, "random", unstable("Math.random"));
-  wrap(globalThis.crypto, "randomUUID", unstable("randomUUID"));
-  for (const name of ["randomUUID", "randomInt"] as const) {
+  for (const name of ["instant", "zonedDateTimeISO", "plainDateTimeISO", "plainDateISO", "plainTimeISO"]) {
+    wrap(Reflect.get(globalThis, "Temporal")?.Now, name, unstable("Temporal.Now"));
+  }
+  for (const name of ["randomUUID", "getRandomValues"] as const) {
+    wrap(globalThis.crypto, name, unstable(name));
+  }
+  for (const name of ["randomUUID", "randomInt", "randomBytes"] as const) {
     wrap(crypto, name, unstable(name));
   }
   wrap(Promise, "race", race);

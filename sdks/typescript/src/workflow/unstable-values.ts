@@ -7,7 +7,16 @@ import { callSite } from "./call-site.js";
 
 const CLOCK = { reason: "NATIVE_CLOCK", advice: "Use wf.now, or move the call into a step." };
 const RANDOM = { reason: "NATIVE_RANDOM", advice: "Move the call into a step." };
-const WARNINGS = { "Date.now": CLOCK, "new Date()": CLOCK, "Math.random": RANDOM, randomUUID: RANDOM, randomInt: RANDOM };
+const WARNINGS = {
+  "Date.now": CLOCK,
+  "new Date()": CLOCK,
+  "Temporal.Now": CLOCK,
+  "Math.random": RANDOM,
+  randomUUID: RANDOM,
+  randomInt: RANDOM,
+  randomBytes: RANDOM,
+  getRandomValues: RANDOM,
+};
 /** How many calls, and how many uses of `Date`, one execution checks, because each check takes a stack trace. */
 const CHECKS_MAX = 100;
 const SITES_MAX = 1_000;

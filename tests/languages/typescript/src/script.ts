@@ -1,5 +1,5 @@
 // The workflow of tests/workflows/README.md, which interprets its input as a program.
-import { randomBytes } from "node:crypto";
+import { randomFillSync } from "node:crypto";
 import { appendFileSync, existsSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout } from "node:timers/promises";
@@ -71,7 +71,7 @@ export const script: HostedWorkflow = defineWorkflow({
   name: "Script",
   tool: { description: "Runs a program." },
   run: (wf, program: Program) => {
-    const id = randomBytes(8).toString("hex");
+    const id = randomFillSync(Buffer.alloc(8)).toString("hex");
     return runProgram(wf, { prefix: "", execution: () => id, notes: [] }, program);
   },
 });
