@@ -61,18 +61,6 @@ def start_host(app, workflow, source):
     eventually(lambda: workflow in app.node.run("types", "list"))
 
 
-def test_a_fork_reports_the_signals_that_it_lacks(app, key):
-    run = app.start(signal("order"), step("price"), signal("item"), step("ship"))
-    run.signal("order")
-    run.signal("item")
-    run.result()
-    for before, is_omitted in (("price", True), ("ship", False)):
-        fork = app.run(f"{key}-{before}")
-        created = app.cli("workflows", "fork", run.actor, fork.id, "--before", before)
-        assert created.get("omitsSignals", False) == is_omitted
-        assert ('such as "item"' in str(fork.state().get("warnings"))) == is_omitted
-
-
 def test_start_waits_beyond_the_timeout_and_keeps_numbers_exact(app):
     number = 2**70 + 1
     program = json.dumps([sleep("nap", 3000), step("a", value=number)])

@@ -23,6 +23,7 @@ mod execution;
 mod execution_number;
 mod foreign;
 mod fork;
+mod fork_warnings;
 mod history;
 mod host;
 mod idle;

@@ -289,11 +289,11 @@ pub(super) fn note_repeats(
     global.reporter().note(&format!("{done} {run}; it repeats {repeats}"));
     let mut confirmation =
         confirmation.with("repeats", repeats.repeats).with("moreRepeats", repeats.more_repeats);
-    if repeats.omits_signals {
-        global.reporter().note(
-            "it lacks the signals that its source had not received at that point; send those again that it needs",
-        );
-        confirmation = confirmation.with("omitsSignals", true);
+    for warning in &repeats.warnings {
+        global.reporter().note(&format!("{}: {}", warning.reason, warning.message));
+    }
+    if !repeats.warnings.is_empty() {
+        confirmation = confirmation.with("warnings", serde_json::json!(repeats.warnings));
     }
     if repeats.incomplete { confirmation.with("incomplete", true) } else { confirmation }
 }

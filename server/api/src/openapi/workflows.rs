@@ -127,7 +127,7 @@ fn started() -> Value {
 fn with_repeats(mut reply: Value) -> Value {
     reply["properties"]["repeats"] = json!({ "type": "array", "items": { "type": "string" } });
     reply["properties"]["moreRepeats"] = json!({ "type": "integer" });
-    reply["properties"]["omitsSignals"] = json!({ "type": "boolean" });
+    reply["properties"]["warnings"] = status()["properties"]["warnings"].take();
     reply["properties"]["incomplete"] = json!({ "type": "boolean" });
     reply
 }

@@ -87,6 +87,13 @@ pub(super) struct CatchUp {
 }
 
 impl CatchUp {
+    /// A retry or a fork requests old operations again, and the deadlines that race them may have passed since.
+    pub(super) fn on_loaded(&mut self, history: &History) {
+        if history.is_repaired {
+            self.phase = Phase::Before(history.len());
+        }
+    }
+
     pub(super) fn is_active(&self) -> bool {
         matches!(self.phase, Phase::Before(_))
     }

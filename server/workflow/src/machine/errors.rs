@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     journal::{Entry, Kind, UNDO_PREFIX, branch_of, is_loser},
+    state::Warning,
     value::is_default,
 };
 
@@ -21,9 +22,9 @@ pub struct Repeats {
     /// True if other operations may run again too, because format 1 does not record them.
     #[serde(default, skip_serializing_if = "is_default")]
     pub incomplete: bool,
-    /// True if a fork lacks signals that its source has accepted.
+    /// The warnings with which a fork begins.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub omits_signals: bool,
+    pub warnings: Vec<Warning>,
 }
 
 impl Repeats {

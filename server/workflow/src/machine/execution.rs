@@ -78,6 +78,7 @@ impl Execution {
         let mut execution = Self { history, ..Self::default() };
         execution.starter.unclaimed = unclaimed;
         execution.compensation.expect_refusals(0);
+        execution.delivery.catch_up.on_loaded(&execution.history);
         if execution.history.patches.has_old_answer() {
             execution.delivery.pacing.expect_patches();
         }

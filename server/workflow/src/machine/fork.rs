@@ -1,12 +1,13 @@
 //! Creates a run from the beginning of another run's journal.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use callboard_types::{CallError, ErrorKind, limits};
 
 use super::{
     Run,
     errors::{Repeats, has_effect},
+    fork_warnings,
     lifecycle::{is_termination, warn},
     new_state,
 };
@@ -53,7 +54,7 @@ pub fn fork(
     let Some(cut) = find_cut(&journal, is_cut, is_pending) else {
         return refuse(unknown_name(&journal, &pending, before));
     };
-    let omitted_signal = first_omitted_signal(&journal, cut);
+    let warnings = fork_warnings::find(source, original.status, journal.split_at(cut));
     let mut rest = journal.split_off(cut);
     rest.extend(pending.iter().filter(|it| it.attempts > 0).map(|it| it.entry(Event::Sent)));
     while journal.pop_if(|it| it.event == Event::Signal).is_some() {}
@@ -100,30 +101,13 @@ pub fn fork(
     state.operations = u32::try_from(ended.count()).unwrap_or(u32::MAX);
     state.has_undo = journal.iter().any(|it| it.undo);
     state.expected_notices = original.expected_notices;
-    let repeats = Repeats { omits_signals: omitted_signal.is_some(), ..repeats(&journal, &rest) };
-    if let Some(name) = omitted_signal {
-        let text = format!(
-            "the fork lacks the signals that the run {source:?} had not received before {before:?}, such as {name:?}. That \
-             run's timeline has their values, so send those again that the fork needs"
-        );
-        warn(cx, &mut state, "SIGNAL_NOT_COPIED", text);
+    for (reason, text) in warnings {
+        warn(cx, &mut state, reason, text);
     }
+    let repeats = Repeats { warnings: state.warnings.clone(), ..repeats(&journal, &rest) };
     cx.changes.entries = journal;
     cx.record(Entry { name: source.to_owned(), ..Entry::new(Event::Forked) });
     Ok((Run::load(state), repeats))
-}
-
-/// Returns the name of a signal that no operation before the entry `cut` has received.
-fn first_omitted_signal(journal: &[Entry], cut: usize) -> Option<String> {
-    let mut unread = BTreeMap::<&str, i64>::new();
-    for (at, entry) in journal.iter().enumerate() {
-        if entry.event == Event::Signal {
-            *unread.entry(&entry.name).or_default() += 1;
-        } else if at < cut && entry.has_received_signal() {
-            *unread.entry(&entry.target).or_default() -= 1;
-        }
-    }
-    unread.into_iter().find(|(_, count)| *count > 0).map(|(name, _)| name.to_owned())
 }
 
 /// Describes a name that no operation has. The code shows names without their scopes, so people leave those out.

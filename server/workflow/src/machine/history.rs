@@ -36,6 +36,8 @@ pub(super) struct History {
     pub(super) retries: u32,
     /// When the run was last started, retried or forked, or would have been without an outage.
     pub(super) resumed_at: i64,
+    /// True if no operation has an entry since the last retry or fork.
+    pub(super) is_repaired: bool,
     /// When an earlier execution last began an operation.
     pub(super) acted_at: i64,
     pub(super) checkpoints: Checkpoints,
@@ -103,6 +105,8 @@ impl History {
         if matches!(entry.event, Event::Started | Event::Retried | Event::Forked) {
             self.resumed_at = entry.at.saturating_sub(entry.delay_ms);
         }
+        self.is_repaired = matches!(entry.event, Event::Retried | Event::Forked)
+            || self.is_repaired && entry.kind.is_none();
         match entry.event {
             Event::Started => {
                 self.input = entry.value.unwrap_or_default();
@@ -204,6 +208,10 @@ impl History {
         self.unrequested.1 += usize::from(known.is_required);
         self.known.insert(entry.name.clone(), known);
         true
+    }
+
+    pub(super) fn len(&self) -> u64 {
+        self.len
     }
 
     pub(super) fn get(&self, name: &str) -> Option<&Known> {

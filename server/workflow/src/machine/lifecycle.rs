@@ -105,7 +105,11 @@ pub(super) fn warn(cx: &mut Context<'_>, state: &mut RunState, reason: &str, mes
 
 /// Any other caller expects plain JSON, so a run without a parent needs no warning.
 pub(super) fn warn_parents_of_result(cx: &mut Context<'_>, state: &RunState, text: String) {
-    let message = Message::Warning("FIELD_NOT_STORED".into(), shortened(text, NOTICE_BYTES_MAX));
+    warn_parents(cx, state, "FIELD_NOT_STORED", text);
+}
+
+fn warn_parents(cx: &mut Context<'_>, state: &RunState, reason: &str, text: String) {
+    let message = Message::Warning(reason.into(), shortened(text, NOTICE_BYTES_MAX));
     for parent in &state.parents {
         cx.notify(&parent.actor, &message);
     }
@@ -304,6 +308,12 @@ pub(super) fn block(cx: &mut Context<'_>, state: &mut RunState, mut blocked: Box
     if state.blocked.is_none() {
         cx.record(Entry::new(Event::Blocked).with_error(blocked.to_failure()));
         cx.changes.counts.push(Count::Run(Status::Blocked));
+        let [_, workflow, id] = cx.actor;
+        let text = format!(
+            "the child {workflow}/{id} has been blocked with {}, and this run waits until that child is repaired",
+            blocked.reason
+        );
+        warn_parents(cx, state, "CHILD_BLOCKED", text);
     }
     state.blocked = Some(blocked);
     state.status = Status::Blocked;
