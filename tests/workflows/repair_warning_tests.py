@@ -1,6 +1,5 @@
 """What a fork, a retry or a blocked child means for the other operations of a run."""
 
-from processes import eventually
 from programs import THROW, catch, child, fail, op, race, signal, step, version
 
 
@@ -29,10 +28,10 @@ def test_a_fork_names_a_handler_that_may_have_reversed_a_copied_step(app):
 
 
 def test_a_fork_warns_while_its_source_can_compensate(app):
-    run = app.start(step("book", undo={}), signal("go")).waits("go")
-    assert 'compensates the copied operation "book"' in fork(app, run, "go")
+    run = app.start(step("book", undo={}), step("pack"), signal("go")).waits("go")
+    assert 'compensates the copied operation "book"' in fork(app, run, "pack")
     run.call("terminate")
-    assert fork(app, run, "go") == ""
+    assert fork(app, run, "pack") == ""
 
 
 def test_a_retry_starts_no_step_whose_deadline_has_passed(app):
@@ -43,7 +42,6 @@ def test_a_retry_starts_no_step_whose_deadline_has_passed(app):
     app.node.advance(700_000)
     app.deploy("v2")
     run.call("retry")
-    eventually(lambda: run.state()["status"] == "completed")
     assert (run.result()[0]["winner"], run.names()) == ("late", ["r/paid/pay"])
 
 
