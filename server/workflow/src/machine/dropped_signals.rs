@@ -47,8 +47,8 @@ pub(super) fn of_losers<'a>(
 ) -> Option<String> {
     let work = operations.filter(|(kind, name)| is_work(*kind) && has_lost(name));
     work.take(CHECKED_MAX).find_map(|(kind, name)| {
-        let mut branches = races_of(name).map(|(race, branch)| format!("{race}/{branch}/"));
-        let loser = branches.find(|it| has_lost(it))?;
+        let mut branches = races_of(name).map(|(race, branch)| format!("{race}/{branch}"));
+        let loser = branches.find(|it| has_lost(it))? + "/";
         let received = history.in_scope(&loser).filter(|(_, it)| it.arrived_at.is_some());
         let (signal, _) = received.max_by_key(|(_, it)| it.ended)?;
         Some(format!(

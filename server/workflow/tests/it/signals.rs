@@ -2,7 +2,7 @@
 
 use callboard_proto::host::v1::workflow_request::Request;
 
-use crate::fixture::{Fixture, signal};
+use crate::fixture::{Fixture, signal, step};
 
 fn finish(mut flow: Fixture) -> Vec<String> {
     flow.request("", Request::Finish(Default::default()));
@@ -34,4 +34,16 @@ fn a_repeated_signal_before_the_next_wait_does_not_warn() {
     flow.request("ship", signal("ship"));
     flow.send("ship", "1");
     assert_eq!(finish(flow), [""; 0]);
+}
+
+#[test]
+fn the_signal_of_a_winner_in_a_scope_is_not_taken_for_that_of_the_loser() {
+    let mut flow = Fixture::start();
+    flow.request("order/r/approve/go", signal("go"));
+    flow.request("order/r/work/pack", step());
+    flow.send("go", "1");
+    flow.request("order/r", Request::RaceBranch("approve".into()));
+    flow.request("ship", step());
+    assert!(flow.entries().iter().any(|it| it.name == "order/r"));
+    assert_eq!(flow.warnings(), [""; 0]);
 }
