@@ -51,7 +51,8 @@ def test_the_unfinished_runs_of_7e54996e_continue(own, tmp_path):
     fork.signal("go")
     assert (fork.failure(), fork.undone()) == ("NO", [("a", 1)])
     assert not fork.events("undo")[0]["step_key"]
-    assert [it["reason"] for it in fork.state()["warnings"]] == ["UNKNOWN_STEP_KEY"]
+    reasons = [it["reason"] for it in fork.state()["warnings"]]
+    assert reasons == ["SOURCE_MAY_COMPENSATE", "UNKNOWN_STEP_KEY"]
     for key in ("holder", "saga", "race", "refused", "child"):
         own.run(key).signal("go")
     assert own.run("queued").result() == [None]
