@@ -29,10 +29,11 @@ def test_steps_end_in_the_order_in_which_their_bodies_did(tmp_path, language):
         deadline_ms = int(time.time() * 1000) + 5000
         for key, gate in (("in-time", "a"), ("too-late", "last")):
             deadline = op("sleep", "s", until_ms=deadline_ms)
-            contest = race("r", work=[step("w", until=gate)], deadline=[deadline])
+            # The second step starts on its own, so no other operation stores its start.
+            contest = race("r", work=[step("v"), step("w", until=gate)], deadline=[deadline])
             client.send(f"/Script/{key}/start", [contest])
             eventually(lambda key=key: len(client.call(f"Script/{key}/status")["waiting"]) == 2)
-        eventually(lambda: len(cluster.events()) == RUNS * len(GATES) + 2)
+        eventually(lambda: len(cluster.events()) == RUNS * len(GATES) + 4)
         kill_tree(cluster.nodes[0].process)
         has_ended_in_time = time.time() * 1000 < deadline_ms - 500
         for gate in GATES:
@@ -47,4 +48,4 @@ def test_steps_end_in_the_order_in_which_their_bodies_did(tmp_path, language):
             assert notes == [f"{gate}-ended" for gate in GATES], key
         assert client.call("Script/too-late/result")[0]["winner"] == "deadline"
         assert client.call("Script/in-time/result")[0]["winner"] == "work" or not has_ended_in_time
-        assert len(cluster.events("step")) == RUNS * len(GATES) + 2
+        assert len(cluster.events("step")) == RUNS * len(GATES) + 4

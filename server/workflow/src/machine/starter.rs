@@ -103,7 +103,7 @@ impl Starter {
             }
             Request::Step(step) => {
                 count_attempt(cx, pending, step, host.number);
-                cx.changes.must_save |= state.crashes > 0;
+                cx.changes.must_save |= state.crashes > 0 || has_wait(state);
                 if take_over(cx, (state, at), step, &mut self.unclaimed) {
                     return;
                 }
@@ -163,6 +163,14 @@ fn awaits_stopped_step(state: &RunState, pending: &Pending) -> bool {
         && state.waiting.iter().any(|it| it.state == Phase::Running && it.stop.is_some())
 }
 
+/// Returns true if an operation can end without a host. A new owner must then know of the running steps, or that operation
+/// would overtake a step that has ended earlier.
+fn has_wait(state: &RunState) -> bool {
+    let is_wait =
+        |it: &Pending| matches!(it.state, Phase::Queued | Phase::Retrying | Phase::Waiting);
+    state.waiting.iter().any(is_wait)
+}
+
 fn count_attempt(
     cx: &mut Context<'_>,
     pending: &mut Pending,
@@ -185,8 +193,8 @@ fn count_attempt(
     };
     pending.timeout_at = cx.now.real().saturating_add_unsigned(pending.timeout_ms);
     // After a crash, the node must know of these attempts: to compensate them, or to keep to a limit.
-    cx.changes.must_save |=
-        pending.undo || attempts_max > 0 || pending.attempts > 1 || pending.peer.is_some();
+    let has_limit = attempts_max > 0 || step.timeout_ms > 0 || pending.peer.is_some();
+    cx.changes.must_save |= pending.undo || has_limit || pending.attempts > 1;
 }
 
 /// Makes the new attempt stand for one that an earlier execution has started, or may have started. Returns false if there is

@@ -5,11 +5,13 @@ use callboard_proto::host::v1::{
     workflow_request::Request, workflow_response::Response,
 };
 use callboard_types::Tick;
-use callboard_workflow::{Context, Entry, Metadata, Now, Run, Start, Value};
+use callboard_workflow::{Context, Entry, Metadata, Now, Run, RunState, Start, Value};
 
 pub(crate) struct Fixture {
     pub(crate) run: Run,
     pub(crate) journal: Vec<bytes::Bytes>,
+    /// The state of the latest commit.
+    stored: RunState,
     elapsed_ms: u64,
     names: Vec<String>,
     check: u32,
@@ -65,8 +67,16 @@ impl Fixture {
         let entries =
             journal.iter().map(|it| serde_json::from_slice(it).expect("an entry")).collect();
         let run = Run::load(serde_json::from_str(state).expect("a state"));
-        let mut this =
-            Self { run, journal, elapsed_ms: 0, names: Vec::new(), check: 0, is_prompt: true };
+        let stored = run.state().clone();
+        let mut this = Self {
+            run,
+            journal,
+            stored,
+            elapsed_ms: 0,
+            names: Vec::new(),
+            check: 0,
+            is_prompt: true,
+        };
         this.apply(|run, cx| {
             run.retry(cx, &Default::default(), "").expect("an unfinished run");
             assert!(run.begin_read());
@@ -81,7 +91,7 @@ impl Fixture {
     pub(crate) fn after_outage(self, millis: u64) -> Self {
         let elapsed_ms = self.elapsed_ms + millis;
         let now = context(elapsed_ms).now;
-        let mut run = Run::load(self.run.state().clone());
+        let mut run = Run::load(self.stored.clone());
         run.await_hosts(now.tick, now);
         Self { run, elapsed_ms, ..self }
     }
@@ -113,6 +123,9 @@ impl Fixture {
         let mut cx = context(self.elapsed_ms);
         input(&mut self.run, &mut cx);
         self.run.advance(&mut cx);
+        if cx.changes.needs_commit() {
+            self.stored = self.run.state().clone();
+        }
         self.journal.extend(cx.changes.log);
         self.journal.drain(..usize::try_from(cx.changes.trim).expect("a short journal"));
         let mut responses = Vec::new();

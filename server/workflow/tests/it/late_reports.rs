@@ -73,6 +73,19 @@ fn steps_and_timers_end_in_the_order_of_their_times() {
 }
 
 #[test]
+fn a_step_that_starts_after_a_timer_ends_before_it() {
+    let mut flow = Fixture::start();
+    let sleep = SleepOperation { duration_ms: 4_000, ..Default::default() };
+    flow.request("timer", Request::Sleep(sleep));
+    flow.request("a", step());
+    let mut flow = flow.after_outage(OUTAGE_MS);
+    flow.apply(|run, cx| run.on_message(cx, Message::Wake).expect("a timer"));
+    send_report(&mut flow, STEPS[0], OUTAGE_MS);
+    flow.wait(TAKEOVER_MS);
+    assert_eq!(events(&flow), ["a", "timer"]);
+}
+
+#[test]
 fn a_timer_fires_after_the_takeover_if_no_host_reports() {
     let mut flow = with_timer().after_outage(OUTAGE_MS);
     flow.wait(TAKEOVER_MS);
