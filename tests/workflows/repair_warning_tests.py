@@ -50,3 +50,5 @@ def test_a_parent_names_its_blocked_child(app, key):
     [warning] = run.until(lambda state: state.get("warnings"))["warnings"]
     assert warning["reason"] == "CHILD_BLOCKED"
     assert f"Script/{key} has been blocked with EXCEPTION" in warning["message"]
+    app.run(key).call("terminate")
+    assert not run.reaches("failed").get("warnings")

@@ -25,6 +25,8 @@ const SMALL_RESULT_BYTES: u64 = 4_096;
 const SKIPPABLE_MAX: usize = 16;
 /// The maximum number of a run's warnings.
 const WARNINGS_MAX: usize = 8;
+/// The reason of a warning that ends when the run no longer waits for a child.
+const CHILD_BLOCKED: &str = "CHILD_BLOCKED";
 /// The maximum length of a warning, or of a host's reason to block a run, in bytes.
 pub(super) const NOTICE_BYTES_MAX: usize = 1_024;
 
@@ -77,6 +79,9 @@ fn note_entries(cx: &Context<'_>, state: &mut RunState) {
 /// Updates the parts of the state that depend on the operations.
 pub(super) fn summarise(cx: &mut Context<'_>, state: &mut RunState) {
     state.failing = state.waiting.iter().any(Pending::is_failing);
+    if state.waiting.iter().all(|it| it.kind != Kind::Child) {
+        state.warnings.retain(|it| it.reason != CHILD_BLOCKED);
+    }
     lag::update_parents(cx, state);
     state.returned_permits.release_unused(cx, (&state.token, &state.waiting), &state.stragglers);
     state.stragglers.prune(&state.token, &state.waiting, !state.returned_permits.is_empty());
@@ -313,7 +318,7 @@ pub(super) fn block(cx: &mut Context<'_>, state: &mut RunState, mut blocked: Box
             "the child {workflow}/{id} has been blocked with {}, and this run waits until that child is repaired",
             blocked.reason
         );
-        warn_parents(cx, state, "CHILD_BLOCKED", text);
+        warn_parents(cx, state, CHILD_BLOCKED, text);
     }
     state.blocked = Some(blocked);
     state.status = Status::Blocked;
