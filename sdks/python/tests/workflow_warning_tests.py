@@ -332,7 +332,32 @@ async def result_without_room_for_details(wf: Workflow) -> None:
 
 
 UNREAD = r"UNREAD_EXCEPTION: .* KeyError at workflow_warning_tests.py:\d+(?!.*secret).*"
+
+
+async def changed_argument(wf: Workflow) -> None:
+    await wf.step("pay", Cart.pay, Cart())
+
+
+async def harmless_arguments(wf: Workflow) -> None:
+    await wf.step("mail", lambda _: None, [{"b", "a"}, Cart()])
+    await wf.step("take", lambda rows: rows.pop(), [1, 2])
+
+
+async def default_for_a_dropped_field(wf: Workflow) -> None:
+    def fetch() -> None:
+        error = ValueError("more")
+        vars(error).update(next_page_token="t")
+        raise error
+
+    with pytest.raises(ValueError, match="more") as caught:
+        await wf.step("fetch", fetch, retry=RetryPolicy(1))
+    assert getattr(caught.value, "next_page_token", None) is None
+
+
 WARNINGS = {
+    changed_argument: "ARGUMENTS_CHANGED: .*'pay' has changed its copy.*",
+    harmless_arguments: "",
+    default_for_a_dropped_field: "FIELD_NOT_STORED: 'next_page_token'.*",
     losing_queue: "",
     lost_item: "OVERLAPPING_WAITS: .*from a queue.*",
     outer_handle: "OUTER_HANDLE: .*'never'.*",

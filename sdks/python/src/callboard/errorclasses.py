@@ -63,7 +63,11 @@ class _Combined:
         if name.removeprefix(_OWN_PREFIX) in STANDARD_FIELDS:
             return object.__getattribute__(self, name.removeprefix(_OWN_PREFIX))
         if name in vars(self).get("_callboard_stored", {}).get("missing", ()):
-            raise _not_stored(name)
+            error = _not_stored(name)
+            # `getattr` with a default and `hasattr` hide the error.
+            if self._callboard_warn is not None and not errorhandlers.is_of_sdk(sys._getframe(1)):
+                self._callboard_warn("FIELD_NOT_STORED", str(error))
+            raise error
         parent: Any = super()
         with contextlib.suppress(Exception):
             return parent.__getattr__(name)

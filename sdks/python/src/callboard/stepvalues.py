@@ -1,8 +1,10 @@
 """Encodes the results, checkpoints and arguments of steps."""
 
+import contextlib
 import hashlib
+import operator
 from collections import OrderedDict
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Any
 
 from google.protobuf.message import Message
@@ -178,6 +180,23 @@ def fingerprint(name: str, arguments: tuple[object, ...]) -> Payload:
     if len(payload.data) > ARGUMENT_BYTES_MAX:
         return _json(hashlib.sha256(payload.data).hexdigest())
     return payload
+
+
+def check_copy(
+    name: str, given: tuple[object, ...], warn: Callable[[str, str], None], used: tuple[object, ...]
+) -> None:
+    """Warns if an attempt has changed its copy of the step's arguments."""
+    # The error means that the step has added a value that is not data.
+    with contextlib.suppress(TypeError, ValueError, RecursionError):
+        if all(map(operator.is_, given, used, strict=True)):
+            return
+        if fingerprint(name, given) == fingerprint(name, used):
+            return
+    warn(
+        "ARGUMENTS_CHANGED",
+        f"the step {name!r} has changed its copy of an argument, which the function does not see; "
+        "return the value from the step",
+    )
 
 
 def _json(plain: object) -> Payload:

@@ -25,7 +25,7 @@ from .ref import Call, CallOptions, JsonRef
 from .sideeffects import fill_target
 from .signatures import annotation, signature
 from .stepresults import StepResult, restore
-from .stepvalues import StepCodec, fingerprint
+from .stepvalues import StepCodec, check_copy, fingerprint
 from .streams import StreamType, stream_name
 from .streamwriter import StreamWriter
 from .times import millis, to_millis
@@ -141,10 +141,12 @@ class Workflow:
 
         if undo is not None:
             execution.compensations.add(self._prefix + name, undo, compensate)
+        given = copy.deepcopy(arguments)
         code = StepBody(
             body,
             result.encode,
-            arguments=copy.deepcopy(arguments),
+            arguments=given,
+            check_arguments=functools.partial(check_copy, name, given, execution.warn),
             check_checkpoint=result.check_checkpoint,
         )
         response = await self._request(name, code, step=step, has_undo=undo is not None)

@@ -78,6 +78,8 @@ class StepBody:
     arguments: tuple[object, ...] = ()
     #: Receives the checkpoint before each attempt.
     check_checkpoint: Callable[[Payload], None] = lambda _: None
+    #: Receives the arguments of an attempt that has returned None.
+    check_arguments: Callable[[tuple[object, ...]], None] = lambda _: None
 
 
 def derive_key(token: str, name: str) -> str:
@@ -126,7 +128,11 @@ class RunningStep:
         WORK.set(self._work)
         span = TurnSpan.begin(actor, traced)
         try:
-            value = await self._invoke()
+            arguments = copy.deepcopy(self._body.arguments)
+            value = await self._invoke(arguments)
+            # A step with a result may have used its copy to compute that.
+            if value is None and arguments:
+                self._body.check_arguments(arguments)
             await self._writers.close()
         except KeyboardInterrupt, GeneratorExit:
             raise
@@ -148,9 +154,8 @@ class RunningStep:
         except Exception as cause:
             return StepReport(invalid_result=describe_exception(cause).to_proto().message)
 
-    async def _invoke(self) -> object:
+    async def _invoke(self, arguments: tuple[object, ...]) -> object:
         function = self._body.function
-        arguments = copy.deepcopy(self._body.arguments)
         # A step takes no permit of the pool, because long steps would hold back plain actions.
         if inspect.iscoroutinefunction(function):
             value = function(*arguments)
