@@ -34,6 +34,12 @@ async function countRows(wf: Workflow): Promise<number> {
   return rows;
 }
 
+async function losing(wf: Workflow, cleanUp: (wf: Workflow) => Promise<unknown>): Promise<void> {
+  let loser: Promise<unknown> | undefined;
+  await wf.race("r", { slow: (wf) => (loser = wf.sleep("wait", "1d").finally(() => cleanUp(wf))), fast: (wf) => wf.now("now") });
+  await Promise.allSettled([loser]);
+}
+
 const numbered = (wf: Workflow, code: () => unknown): Promise<unknown> => wf.step("activity-0", () => code());
 const reserve = (): string => "reserved";
 const charge = (): string => "charged";
@@ -72,6 +78,34 @@ const FUNCTIONS: Record<string, [run: (wf: Workflow) => Promise<unknown>, warnin
   "a fixed time in Luxon": [async () => DateTime.fromISO("2020-02-01").plus({ days: 1 }).day, /^$/],
   "the time from Moment": [async () => moment().year(), /^NATIVE_CLOCK: The function calls Date.now at workflow-captures/],
   "a fixed time in Moment": [async () => moment("2020-02-01", "YYYY-MM-DD").add(1, "day").date(), /^$/],
+  "an argument that a step changes": [(wf) => wf.step("pay", async (_, order) => void (order.paid = true), { args: [{ paid: false }] }), /^ARGUMENTS_CHANGED: The step "pay" has changed its copy/],
+  "an argument that a step only reads": [(wf) => wf.step("mail", (_, to) => to.forEach(String), { args: [new Set(["b", "a"])] }), /^$/],
+  "an argument that a step changes and returns": [(wf) => wf.step("sort", (_, rows) => rows.sort(), { args: [[2, 1]] }), /^$/],
+  "a loser's clean-up": [(wf) => losing(wf, (wf) => wf.step("unlock", () => 1)), /^STEP_NOT_AWAITED: The step "r\/slow\/unlock" has not run/],
+  "a loser's shielded clean-up": [(wf) => losing(wf, (wf) => wf.shielded().step("unlock", () => 1)), /^$/],
+  "a loser's finally block": [
+    (wf) => wf.race("r", {
+      async slow(wf) {
+        try {
+          await wf.sleep("wait", "1d");
+        } finally {
+          await wf.step("unlock", () => 1);
+        }
+      },
+      fast: (wf) => wf.now("now"),
+    }).then(() => wf.step("later", () => 1)),
+    /^STEP_NOT_AWAITED: The step "r\/slow\/unlock" has not run/,
+  ],
+  "a loser that continues after its error": [
+    (wf) => wf.race("r", {
+      async slow(wf) {
+        await wf.sleep("wait", "1d").catch(String);
+        await wf.step("next", () => 1);
+      },
+      fast: (wf) => wf.now("now"),
+    }).then(() => wf.step("later", () => 1)),
+    /^$/,
+  ],
   "a patch without await": [async (wf) => Boolean(wf.patched("fee")) && wf.step("pay", () => 1), /^STEP_NOT_AWAITED: The function has not awaited the result of patched "fee"/],
   "an awaited patch": [async (wf) => (await wf.patched("fee")) && wf.step("pay", () => 1), /^$/],
   "a step that is retried without a limit": [async (wf) => wf.step("poll", () => 1, { retry: { attempts: Infinity } }), /^$/],

@@ -18,6 +18,8 @@ export interface CallSite {
   /** That package, if the user's code has called it, and no other one is involved. */
   readonly library: string | undefined;
   readonly frame: Frame | undefined;
+  /** That frame and its callers in the user's code. */
+  readonly frames: readonly Frame[];
 }
 
 /** Returns the place of the call, or that of `thrown`. */
@@ -27,11 +29,12 @@ export function callSite(thrown?: Error): CallSite {
   const own = current[0]?.file.replace(/workflow\/call-site\.\w+$/, "") ?? "";
   const isUsers = ({ file }: { file: string }): boolean => !file.startsWith(own) && !file.startsWith("node:") && !file.includes("/node_modules/");
   const caller = frames.find(({ file }) => !file.startsWith(`${own}workflow/`));
-  const user = frames.find(isUsers);
+  const users = frames.filter(isUsers);
+  const [user] = users;
   const between = caller && user ? frames.slice(frames.indexOf(caller), frames.indexOf(user)) : [];
   const [library, other] = new Set(between.map(({ file }) => PACKAGE.exec(file)?.[1]));
   const place = user ? ` at ${user.file.slice(user.file.lastIndexOf("/") + 1)}:${user.line}` : "";
-  return { place, isOfLibrary: caller !== user || user === undefined, library: other === undefined ? library : undefined, frame: user };
+  return { place, isOfLibrary: caller !== user || user === undefined, library: other === undefined ? library : undefined, frame: user, frames: users };
 }
 
 /** The default of ten frames can end inside a library, before the user's code. */

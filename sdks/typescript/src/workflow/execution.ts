@@ -25,8 +25,8 @@ import { ErrorChanges } from "./error-changes.js";
 import { describeError, restoreError, wireErrorOf } from "./error-classes.js";
 import { findDropped, findGenerated, findTransformed } from "./generated-defaults.js";
 import { Workflow } from "./handle.js";
-import { skipsCleanup } from "./skipped-cleanups.js";
-import { mainCause } from "./unread-exceptions.js";
+import { isInHandler, skipsCleanup } from "./skipped-cleanups.js";
+import { mainCause, STOPS } from "./unread-exceptions.js";
 import { asJson } from "./values.js";
 
 /** The connection of executions to their node: a host session or an HTTP request. */
@@ -57,6 +57,7 @@ type Listener = (response: WorkflowResponse) => void;
 /** The minor version that added steps that outlive their turn. */
 export const ATTEMPTS_MINOR = 5;
 const NAMELESS: Operation = { name: "" };
+const EFFECTS: readonly Request["case"][] = ["step", "call", "tell"];
 const IDLE_TIMER_MS = 2;
 const MESSAGE_LENGTH_MAX = 4_096;
 const SUBJECTS = { step: "The stored result of the step", call: "The reply of the call", child: "The result of the child", signal: "The signal" } as const;
@@ -95,6 +96,8 @@ export class WorkflowExecution implements BranchObserver {
   #held: (() => void)[] | undefined;
   #errorChanges: ErrorChanges | undefined;
   #droppedFields: Set<string> | undefined;
+  /** True while the function reacts to the error of a stopped operation. */
+  #isHandlingStop = false;
   #isBlocked = false;
   #eager = false;
   #ended = false;
@@ -234,8 +237,13 @@ export class WorkflowExecution implements BranchObserver {
 
   /** Like `send`, but runs the compensations that the node asks for. An error, also from the listener, goes to `reject`. */
   request(operation: Operation, request: Request, listener: Listener, reject: (error: unknown) => void): void {
+    const isCleanup = this.#isHandlingStop && !operation.shielded && EFFECTS.includes(request.case) && isInHandler();
     this.send(operation, request, (frame) => {
       const { response } = frame;
+      if (isCleanup && this.#isHandlingStop) {
+        const advice = "Request it with wf.shielded() to protect it from the run's cancellation and from a lost race.";
+        this.branches.warn("STEP_NOT_AWAITED", `The ${request.case} "${operation.name}" has not run, although it is a clean-up. ${advice}`);
+      }
       try {
         if (response.case === "undo") {
           const compensate = this.#names.get(response.value.of);
@@ -370,6 +378,7 @@ export class WorkflowExecution implements BranchObserver {
       // With another request under way, the node may have set the flag before it saw that request.
       this.#eager = response.eager && this.#pending.size === 0 && response.index > this.#unawaitedIndex;
       this.#isIdle = false;
+      this.#isHandlingStop = response.response.case === "error" && STOPS.includes(response.response.value.reason);
       this.branches.begin();
       listener?.(response);
     }

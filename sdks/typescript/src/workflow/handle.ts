@@ -31,7 +31,8 @@ import { SignalPromise, SignalWait } from "./signal-wait.js";
 import { watchCaptured, watchUndo } from "./captured.js";
 import type { Step, StepContext } from "./step.js";
 import { runStep } from "./step.js";
-import { ANY_VALUE, declaredResult, fingerprint, TAGGED_VALUE } from "./values.js";
+import { bindArguments } from "./step-arguments.js";
+import { ANY_VALUE, declaredResult, fingerprint } from "./values.js";
 
 /** A limit on concurrency, on rate, or on both. All runs that use the same workflow and key share it. */
 export interface Limit {
@@ -127,8 +128,7 @@ export class Workflow<Signals = AnySignals, Input = unknown, Status = unknown> {
     const context = new AsyncResource(CONTEXT_TYPE);
     const codec = options.result === undefined ? ANY_VALUE : declaredResult(codecOf(options.result));
     const compensation = undo && this.#compensation(codec, (order, result) => this.#undoStep(order, (step) => undo(result, step), context));
-    const copy = args && this.#execution.encode(TAGGED_VALUE, args, Infinity, `The arguments of the step "${name}"`);
-    const body = copy ? (step: StepContext) => run(step, ...ANY_VALUE.decode(copy)) : run;
+    const body = args ? bindArguments(this.#execution, name, run, args) : run;
     const settings = args?.length ? { ...settingsOf(options), arguments: fingerprint(args) } : settingsOf(options);
     const step = { name: this.#fullName(name), shielded: this.#shielded, undo: compensation, settings, codec, resultType: options.result, context, body };
     return this.#step(watchCaptured(this.#execution, step, run));

@@ -5,7 +5,8 @@ import { callSite } from "./call-site.js";
 import { wireErrorOf } from "./error-classes.js";
 import { OperationPromise } from "./operation-promise.js";
 
-const STOPS: readonly unknown[] = ["OPERATION_STOPPED", "RUN_CANCELLED"];
+/** The reasons of an operation that the node has stopped or refused. */
+export const STOPS: readonly unknown[] = ["OPERATION_STOPPED", "RUN_CANCELLED"];
 
 /** The rejected promises that have got a handler later. */
 let handledLate: WeakSet<Promise<unknown>> | undefined;

@@ -1,9 +1,8 @@
 /** Warns if a workflow function reads the clock or draws a random value outside a step. */
-import { readFileSync } from "node:fs";
-
 import type { Branches } from "./branches.js";
 import type { CallSite, Frame } from "./call-site.js";
 import { callSite } from "./call-site.js";
+import { checkSource } from "./source-checks.js";
 
 const CLOCK = { reason: "NATIVE_CLOCK", advice: "Use wf.now, or move the call into a step." };
 const RANDOM = { reason: "NATIVE_RANDOM", advice: "Move the call into a step." };
@@ -19,8 +18,6 @@ const WARNINGS = {
 };
 /** How many calls, and how many uses of `Date`, one execution checks, because each check takes a stack trace. */
 const CHECKS_MAX = 100;
-const SITES_MAX = 1_000;
-const STATEMENT_LINES_MAX = 10;
 /** The packages that make these calls only for their result. */
 const VALUE_LIBRARIES = new Set<string | undefined>(["dayjs", "date-fns", "uuid", "ulid"]);
 /** These packages also read the clock to parse a fixed time, so only the calls that need the present count. */
@@ -29,9 +26,6 @@ const CLOCK_CALLS = new Map<string | undefined, RegExp>([
   ["moment", /\bmoment(\.utc)?\(\)|\.(fromNow|toNow)\(/],
 ]);
 const DATE = /\bDate\b(\(\))?/g;
-
-/** Whether the code at each place that has used `Date` or such a package reads the clock. */
-const clockSites = new Map<string, boolean>();
 
 export type UnstableCall = keyof typeof WARNINGS;
 
@@ -90,22 +84,4 @@ function readsClock(frame: Frame): boolean {
     const nearest = own[at - 1] === "." ? own.slice(0, at).match(DATE)?.at(-1) : [own.slice(at), ...next].join().match(DATE)?.[0];
     return nearest === "Date()";
   });
-}
-
-/** Tests the lines that begin at a place, once for each subject. */
-function checkSource({ file, line, column }: Frame, subject: string | undefined, test: (lines: string[]) => boolean): boolean {
-  const key = `${subject}:${file}:${line}:${column}`;
-  if (!clockSites.has(key) && clockSites.size < SITES_MAX) {
-    clockSites.set(key, test(readLines(file).slice(Number(line) - 1, Number(line) - 1 + STATEMENT_LINES_MAX)));
-  }
-  return clockSites.get(key) === true;
-}
-
-/** Returns nothing if the source is not deployed. */
-function readLines(file: string): string[] {
-  try {
-    return readFileSync(file.startsWith("file:") ? new URL(file) : file, "utf8").split("\n");
-  } catch {
-    return [];
-  }
 }
