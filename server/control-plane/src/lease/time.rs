@@ -31,6 +31,8 @@ const TRIP_US_MAX: u64 = 1_000_000;
 /// The delay assumed for a renewal whose round-trip time is unknown, in microseconds. It equals the default lease,
 /// because no sender waits longer.
 const TRIP_UNKNOWN_US: i64 = 2_000_000;
+/// A sample that is this far behind the best one shows that the clock was set back, in microseconds.
+const STEP_US_MIN: i64 = 10_000_000;
 
 /// A time with an error bound: either microseconds since 1970, or the offset of that time from a monotonic clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,6 +94,9 @@ impl Clocks {
         let clock = self.0.entry(node).or_default();
         if wall_us != 0 {
             let clock = clock.get_or_insert_default();
+            // Otherwise two clocks that were ahead one after the other would form a majority.
+            let limit_us = wall_us.saturating_sub(arrived.micros()).saturating_add(STEP_US_MIN);
+            clock.offset.0.retain(|earlier| *earlier < limit_us);
             clock.offset.record(wall_us, arrived);
             clock.trip_us = trip_us;
         }
@@ -258,6 +263,16 @@ mod tests {
             assert_eq!(told.time_us, right.time_us);
             assert!((right.error_us..=20).contains(&told.error_us), "{told:?}");
         }
+    }
+
+    #[test]
+    fn a_corrected_clock_no_longer_counts_as_ahead() {
+        let mut clocks = Clocks::default();
+        let right = (5_000_000, 7);
+        let wrong = (5_000_000 + HOUR_US, 7);
+        record_renewal(&mut clocks, 250_000, [wrong, right, right]);
+        record_renewal(&mut clocks, 500_000, [right, wrong, right]);
+        assert_eq!(time(&clocks, 500_000), Some(5_500_000 - 7));
     }
 
     #[test]
