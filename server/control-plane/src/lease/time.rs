@@ -59,6 +59,13 @@ impl Offset {
         push(&mut self.0, SAMPLES, wall_us.saturating_sub(at.micros()));
     }
 
+    /// Discards the samples of a clock that has since been set back. Otherwise two clocks that were ahead one after the
+    /// other would form a majority.
+    fn discard_before_step(&mut self) {
+        let limit_us = self.0.back().map_or(i64::MAX, |latest| latest.saturating_add(STEP_US_MIN));
+        self.0.retain(|sample| *sample <= limit_us);
+    }
+
     /// Returns the offset from the message with the shortest delay.
     fn best(&self) -> Option<i64> {
         self.0.iter().max().copied()
@@ -94,10 +101,8 @@ impl Clocks {
         let clock = self.0.entry(node).or_default();
         if wall_us != 0 {
             let clock = clock.get_or_insert_default();
-            // Otherwise two clocks that were ahead one after the other would form a majority.
-            let limit_us = wall_us.saturating_sub(arrived.micros()).saturating_add(STEP_US_MIN);
-            clock.offset.0.retain(|earlier| *earlier < limit_us);
             clock.offset.record(wall_us, arrived);
+            clock.offset.discard_before_step();
             clock.trip_us = trip_us;
         }
     }
