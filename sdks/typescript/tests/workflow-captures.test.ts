@@ -79,6 +79,10 @@ const FUNCTIONS: Record<string, [run: (wf: Workflow) => Promise<unknown>, warnin
   "the time from Moment": [async () => moment().year(), /^NATIVE_CLOCK: The function calls Date.now at workflow-captures/],
   "a fixed time in Moment": [async () => moment("2020-02-01", "YYYY-MM-DD").add(1, "day").date(), /^$/],
   "an argument that a step changes": [(wf) => wf.step("pay", async (_, order) => void (order.paid = true), { args: [{ paid: false }] }), /^ARGUMENTS_CHANGED: The step "pay" has changed its copy/],
+  "an argument that a step in a scope changes later": [
+    (wf) => wf.scope("s").step("pay", (_, order) => ({ then: (resolve: (result?: undefined) => void) => resolve(void (order.paid = true)) }), { args: [{ paid: false }] }),
+    /^ARGUMENTS_CHANGED: The step "s\/pay" has changed its copy/,
+  ],
   "an argument that a step only reads": [(wf) => wf.step("mail", (_, to) => to.forEach(String), { args: [new Set(["b", "a"])] }), /^$/],
   "an argument that a step changes and returns": [(wf) => wf.step("sort", (_, rows) => rows.sort(), { args: [[2, 1]] }), /^$/],
   "a loser's clean-up": [(wf) => losing(wf, (wf) => wf.step("unlock", () => 1)), /^STEP_NOT_AWAITED: The step "r\/slow\/unlock" has not run/],

@@ -183,7 +183,7 @@ def fingerprint(name: str, arguments: tuple[object, ...]) -> Payload:
 
 
 def check_copy(
-    name: str, given: tuple[object, ...], warn: Callable[[str, str], None], used: tuple[object, ...]
+    name: str, given: tuple[object, ...], used: tuple[object, ...], warn: Callable[[str, str], None]
 ) -> None:
     """Warns if an attempt has changed its copy of the step's arguments."""
     # The error means that the step has added a value that is not data.

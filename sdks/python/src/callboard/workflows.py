@@ -146,7 +146,7 @@ class Workflow:
             body,
             result.encode,
             arguments=given,
-            check_arguments=functools.partial(check_copy, name, given, execution.warn),
+            check_arguments=lambda it: check_copy(self._prefix + name, given, it, execution.warn),
             check_checkpoint=result.check_checkpoint,
         )
         response = await self._request(name, code, step=step, has_undo=undo is not None)

@@ -128,7 +128,7 @@ export class Workflow<Signals = AnySignals, Input = unknown, Status = unknown> {
     const context = new AsyncResource(CONTEXT_TYPE);
     const codec = options.result === undefined ? ANY_VALUE : declaredResult(codecOf(options.result));
     const compensation = undo && this.#compensation(codec, (order, result) => this.#undoStep(order, (step) => undo(result, step), context));
-    const body = args ? bindArguments(this.#execution, name, run, args) : run;
+    const body = args ? bindArguments(this.#execution, this.#prefix + name, run, args) : run;
     const settings = args?.length ? { ...settingsOf(options), arguments: fingerprint(args) } : settingsOf(options);
     const step = { name: this.#fullName(name), shielded: this.#shielded, undo: compensation, settings, codec, resultType: options.result, context, body };
     return this.#step(watchCaptured(this.#execution, step, run));

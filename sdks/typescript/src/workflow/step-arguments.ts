@@ -1,4 +1,5 @@
 /** Gives each attempt of a step a copy of its arguments, and warns if a change to that copy is lost. */
+import { isThenable } from "../turn/execution.js";
 import type { WorkflowExecution } from "./execution.js";
 import type { Step, StepContext } from "./step.js";
 import { ANY_VALUE, fingerprint, TAGGED_VALUE } from "./values.js";
@@ -20,7 +21,7 @@ export function bindArguments(execution: WorkflowExecution, name: string, run: (
     if (!hasObjects) {
       return result;
     }
-    return result instanceof Promise ? result.then(check) : check(result);
+    return isThenable(result) ? Promise.resolve(result).then(check) : check(result);
   };
 }
 
