@@ -89,6 +89,9 @@ def check(program, state, events, acknowledged):
             assert program.races.intersection(common[:-1]), warning
         else:
             assert warning["reason"] in ("STEP_NOT_AWAITED", "OVERLAPPING_WAITS"), warning
+            if "has then stopped" in warning["message"]:
+                # The first name is that of a signal which preceded the race.
+                name = warning["message"].split('"')[3].split("/")[-1]
             assert name in program.native_rivals, warning
     effects = Effects(program, events)
     effects.check_replays()
