@@ -16,6 +16,7 @@ import com.fasterxml.jackson.datatype.jdk8.Jdk8Module;
 import com.fasterxml.jackson.datatype.jsr310.JavaTimeFeature;
 import com.fasterxml.jackson.datatype.jsr310.JavaTimeModule;
 import java.time.LocalDate;
+import java.nio.file.Path;
 import java.util.LinkedHashSet;
 import java.util.Set;
 
@@ -48,6 +49,7 @@ public final class ExactJson {
   private static ObjectMapper mapper() {
     SimpleModule exact =
         new SimpleModule("callboard")
+            .addSerializer(Path.class, new RelativePaths())
             .addDeserializer(Object.class, new UntypedValueDeserializer())
             .addDeserializer(Number.class, new UntypedValueDeserializer.Numbers())
             .setSerializerModifier(new DeterministicMapSerializer.Modifier())

@@ -8,6 +8,7 @@ import java.lang.reflect.Array;
 import java.lang.reflect.Field;
 import java.lang.reflect.Modifier;
 import java.math.BigDecimal;
+import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.Collection;
 import java.util.Collections;
@@ -17,6 +18,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
+import java.util.regex.Pattern;
 
 /** Compares a value with the result of encoding and decoding it, and reports the first difference. */
 final class RoundTripCheck {
@@ -88,7 +90,9 @@ final class RoundTripCheck {
       compareArrays(was, is, path);
     } else if (was.getClass() != is.getClass()) {
       throw changed(was, is, path);
-    } else if (was.getClass().getName().startsWith("java.")) {
+    } else if (was instanceof Pattern pattern && pattern.flags() != ((Pattern) is).flags()) {
+      throw new InvalidValueException(path, "a Pattern would lose its flags: write them into the expression, as in (?i)", null);
+    } else if (was instanceof Path || was.getClass().getName().startsWith("java.")) {
       // Compare by toString(), for classes without equals() such as AtomicLong or Pattern. A plain Object has no value
       // to compare.
       if (was.getClass() != Object.class && !was.toString().equals(is.toString())) {
