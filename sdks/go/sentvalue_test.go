@@ -13,6 +13,7 @@ type parcel struct {
 	Path  string
 	Extra any
 	Due   time.Time
+	Code  string `json:"-"`
 }
 
 func TestOnlyAValueThatAChildOrARestartChangesWarns(t *testing.T) {
@@ -27,6 +28,7 @@ func TestOnlyAValueThatAChildOrARestartChangesWarns(t *testing.T) {
 	values := map[string]parcel{
 		"has a value in an interface":            {Extra: 0.9},
 		"loses the location " + foreign.String(): {Due: time.Now().In(foreign)},
+		"loses the field Code":                   {Code: "1234"},
 		"":                                       {Extra: "text", Due: time.Now()},
 	}
 	subjects := map[string]string{
@@ -64,6 +66,15 @@ func TestOnlyAValueThatAChildOrARestartChangesWarns(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestAStepResultThatLosesAnExcludedFieldWarns(t *testing.T) {
+	node := startRun(t, callboardtest.Options{}, func(wf *workflow, _ string) (string, error) {
+		found, err := callboard.Step(wf, "find", func(*stepContext) ([]parcel, error) { return []parcel{{}, {Code: "1234"}}, nil })
+		return fmt.Sprint(len(found)), err
+	})
+	runResult(t, node)
+	failsWith(t, warnings(t, node), `FIELD_NOT_STORED the result of the step "find" loses the field Code`)
 }
 
 func TestARejectedCheckpointWarns(t *testing.T) {

@@ -19,6 +19,7 @@ type completeness struct {
 	protoJSON     bool // messages are written as ProtoJSON
 	errorsAsText  bool // errors are written without their fields
 	exactTypes    bool // an interface may hold only untypedValues, and a big.Float must keep its precision
+	allExported   bool // an exported field with the tag `json:"-"` must be blank
 }
 
 // untypedValues are the types that the decoder puts into an interface.
@@ -41,6 +42,15 @@ func DescribeLoss(v reflect.Value) string {
 		return errPrecision.Error()
 	}
 	return "has a value in an interface that is read back as another type, such as an int as a json.Number; use a typed field"
+}
+
+// DescribeExclusion is like DescribeLoss, for an exported field that its tag excludes. That tag often only hides the field
+// from an API.
+func DescribeExclusion(v reflect.Value) string {
+	if problem := (completeness{protoJSON: true, allExported: true}).check(v); problem != nil {
+		return problem.problem
+	}
+	return ""
 }
 
 func (c completeness) check(v reflect.Value) *pathError {
@@ -95,6 +105,12 @@ func (c completeness) check(v reflect.Value) *pathError {
 }
 
 func (c completeness) checkStruct(v reflect.Value, s *shape) *pathError {
+	for _, f := range s.excluded {
+		if c.allExported && !isBlank(v.Field(f.index)) {
+			return problemf("loses the field %s of %v, which has the tag `json:\"-\"`; use a type that includes the field, "+
+				"or clear it", f.name, v.Type())
+		}
+	}
 	for _, m := range s.shadowed {
 		if value, err := v.FieldByIndexErr(m.index); err == nil && !isBlank(value) && !isWrittenByRival(v, s, m.name, value) {
 			return problemf("the field would be lost, because another field of %v has the same JSON name; "+

@@ -18,6 +18,7 @@ type shape struct {
 	ordered  bool // the type's only field is an embedded Entries
 	message  bool // the type is a generated protobuf message
 	fields   []field
+	excluded []field  // the exported fields with the tag `json:"-"`
 	members  []member // the fields of the JSON object, including those of embedded structs
 	shadowed []member // the fields that are not written, because another field has their JSON name
 }
@@ -89,6 +90,9 @@ func (s *shape) addFields(t reflect.Type) {
 	for f := range t.Fields() {
 		fieldType := indirect(f.Type)
 		isCache := s.message && (f.Name == "state" || f.Name == "sizeCache") // printing a message sets them
+		if f.Tag.Get("json") == "-" && f.IsExported() && !slices.Contains(locks, fieldType) {
+			s.excluded = append(s.excluded, field{index: f.Index[0], name: f.Name})
+		}
 		if isCache || f.Tag.Get("json") == "-" || slices.Contains(locks, fieldType) {
 			continue
 		}

@@ -5,6 +5,7 @@ import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import com.fasterxml.jackson.annotation.JsonIgnore;
 import com.fasterxml.jackson.annotation.JsonAlias;
 import com.fasterxml.jackson.annotation.JsonInclude;
 import io.callboard.sdk.support.HostLog;
@@ -76,6 +77,19 @@ class WorkflowValuesTest {
     });
     assertEquals("DECLINED", run.result());
     assertEquals(List.of(), run.status().warnings());
+  }
+
+  record User(String name, @JsonIgnore String hash) {}
+
+  @Test
+  void onlyAnExcludedFieldWithAValueWarns() {
+    var run = start((wf, input) -> {
+      wf.step("guest", User.class, step -> new User("guest", null));
+      wf.step("ann", User.class, step -> new User("ann", "h4sh"));
+      return "";
+    });
+    run.result();
+    assertEquals("the result of the step \"ann\" has lost the field User.hash", run.status().warnings().get(0).message().split(",")[0]);
   }
 
   record Headers(TreeMap<String, String> byName) {}

@@ -79,6 +79,11 @@ final class ReplayNotices {
     send(isRunResult ? "RESULT_NOT_STORED" : "FIELD_NOT_STORED", finding + "; rebuild it in the constructor of the class that contains it, or use a plain collection", false);
   }
 
+  void fieldExcluded(String subject, String field, boolean isRunResult) {
+    String finding = subject + " has lost the field " + field + ", which an annotation excludes from JSON";
+    send(isRunResult ? "RESULT_NOT_STORED" : "FIELD_NOT_STORED", finding + "; use a type that includes the field, or make it transient", false);
+  }
+
   /** Omits the exception, which may quote the result, because callers can read notices. */
   void resultNotRestored(String step) {
     String finding = "the stored result of the step \"" + step + "\" does not fit its type (see the host's log)";

@@ -313,7 +313,11 @@ public final class WorkflowExecution {
   }
 
   private void reportCollections(String subject, Object value, Object decoded, boolean isRunResult) {
-    ContainerProperties.report(value, decoded, lost -> requests.scheduler.locked(() -> requests.notices.collectionNotStored(subject, lost, isRunResult)));
+    ContainerProperties.report(
+        value,
+        decoded,
+        lost -> requests.scheduler.locked(() -> requests.notices.collectionNotStored(subject, lost, isRunResult)),
+        field -> requests.scheduler.locked(() -> requests.notices.fieldExcluded(subject, field, isRunResult)));
   }
 
   /** Throws if the current thread runs the body of a step. */

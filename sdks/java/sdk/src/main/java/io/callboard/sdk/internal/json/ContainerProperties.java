@@ -36,7 +36,11 @@ public final class ContainerProperties {
   /** False for a state, which release 0.2.0 has accepted without its natural order. */
   private final boolean checksNaturalOrder;
 
-  private ContainerProperties(boolean checksNaturalOrder, BiConsumer<String, String> onLost) {
+  /** Receives the name of a field whose value an annotation has excluded. */
+  private final Consumer<String> onExcluded;
+
+  private ContainerProperties(boolean checksNaturalOrder, BiConsumer<String, String> onLost, Consumer<String> onExcluded) {
+    this.onExcluded = onExcluded;
     this.checksNaturalOrder = checksNaturalOrder;
     this.onLost = onLost;
   }
@@ -49,12 +53,12 @@ public final class ContainerProperties {
   static void check(Object was, Object is) {
     new ContainerProperties(false, (path, lost) -> {
       throw new InvalidValueException(path, "the collection would be decoded without its " + lost + REMEDY, null);
-    }).compare(was, is, "");
+    }, _ -> {}).compare(was, is, "");
   }
 
-  /** Like {@link #check}, but passes on the name of each lost property. */
-  public static void report(Object was, Object is, Consumer<String> onLost) {
-    new ContainerProperties(true, (path, lost) -> onLost.accept(lost)).compare(was, is, "");
+  /** Like {@link #check}, but passes on the name of each lost property, and of each excluded field that had a value. */
+  public static void report(Object was, Object is, Consumer<String> onLost, Consumer<String> onExcluded) {
+    new ContainerProperties(true, (path, lost) -> onLost.accept(lost), onExcluded).compare(was, is, "");
   }
 
   /** Finds the collections in the decoded copy {@code is} that have lost a property of the original {@code was}. */
@@ -102,8 +106,11 @@ public final class ContainerProperties {
   private void compareFields(Object was, Object is, String path) {
     for (Field field : RoundTripCheck.FIELDS.get(was.getClass())) {
       try {
-        Object value = field.getType().isPrimitive() ? null : field.get(was);
-        if (!isScalar(value)) {
+        Object value = field.get(was);
+        boolean isLost = field.getType().isPrimitive() ? !value.equals(field.get(is)) : value != null && field.get(is) == null;
+        if (isLost && !RoundTripCheck.isNothing(value)) {
+          onExcluded.accept(was.getClass().getSimpleName() + "." + field.getName());
+        } else if (!isScalar(value)) {
           compare(value, field.get(is), path + "." + field.getName());
         }
       } catch (IllegalAccessException e) {

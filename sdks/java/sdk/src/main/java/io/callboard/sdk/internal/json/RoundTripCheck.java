@@ -218,7 +218,7 @@ final class RoundTripCheck {
     return fields;
   }
 
-  private static boolean isNothing(Object value) {
+  static boolean isNothing(Object value) {
     return value == null || value instanceof Optional<?> some && some.isEmpty()
         || value instanceof JsonNode tree && (tree.isNull() || tree.isMissingNode());
   }
