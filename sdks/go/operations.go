@@ -51,6 +51,7 @@ type requestTable struct {
 	contexts  map[<-chan struct{}]int // how many of those operations each context has yet to cancel
 	watch     contextWatch
 	noticed   map[string]bool
+	repeated  []*hostv1.WorkflowNotice // the warnings that the updates of attempts repeat
 	losers    loserTable
 }
 
@@ -170,6 +171,10 @@ func (q *requestTable) Notice(reason, message string, blocks bool) {
 	if q.turn.hasUpdates() && (blocks || !q.noticed[key]) {
 		put(&q.noticed, key, true)
 		notice := &hostv1.WorkflowNotice{Reason: reason, Message: clip(message, errorBytesMax), Blocks: blocks}
+		// A replay runs no steps, so it may not find these again.
+		if !blocks && (reason == branches.ArgumentsChanged || reason == branches.FieldNotStored) {
+			q.repeated = append(q.repeated, notice)
+		}
 		q.post(&hostv1.WorkflowRequest{Request: &hostv1.WorkflowRequest_Notice{Notice: notice}})
 	}
 }

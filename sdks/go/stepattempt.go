@@ -78,6 +78,7 @@ func (a *stepAttempt) run() {
 			x.originals.Add(report.ErrorClass, err)
 		}
 		span.End()
+		x.locked(func() { a.updates.SetWarnings(slices.Clone(x.requests.repeated)) })
 		a.updates.End(report)
 		a.updates.Abort()
 		x.locked(func() { a.report(report) })

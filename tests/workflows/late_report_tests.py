@@ -1,4 +1,4 @@
-"""Steps that end while no node runs keep their order, among each other and among timers."""
+"""Steps that end while no node runs keep their warnings, and their order among other events."""
 
 import random
 import time
@@ -49,3 +49,30 @@ def test_steps_end_in_the_order_in_which_their_bodies_did(tmp_path, language):
         assert client.call("Script/too-late/result")[0]["winner"] == "deadline"
         assert client.call("Script/in-time/result")[0]["winner"] == "work" or not has_ended_in_time
         assert len(cluster.events("step")) == RUNS * len(GATES) + 4
+
+
+@pytest.mark.parametrize("language", [it for it in LANGUAGES if it != "rust"])
+def test_a_step_that_outlives_its_node_keeps_its_warning(tmp_path, language):
+    build([language])
+    with ScriptCluster(tmp_path) as cluster:
+        client = cluster.start()
+        cluster.script_host(language)
+
+        def reasons(key):
+            return [it["reason"] for it in client.call(f"Script/{key}/status").get("warnings", [])]
+
+        client.send("/Script/undisturbed/run", [step("a", lossy=True)])
+        assert reasons("undisturbed") in (["ARGUMENTS_CHANGED"], ["FIELD_NOT_STORED"])
+        for key in ("during", "after"):
+            client.send(f"/Script/{key}/start", [step("a", lossy=True, until=key)])
+        client.send("/Script/correct/start", [step("a", until="during")])
+        eventually(lambda: len(cluster.events("step")) == 4)
+        kill_tree(cluster.nodes[0].process)
+        (tmp_path / "during").touch()
+        cluster.launch(cluster.nodes[0])
+        client.call("Script/during/result")
+        (tmp_path / "after").touch()
+        cluster.wait_for_all()
+        assert reasons("during") == reasons("after") == reasons("undisturbed")
+        assert reasons("correct") == []
+        assert len(cluster.events("step")) == 4

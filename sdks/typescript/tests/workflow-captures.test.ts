@@ -40,6 +40,28 @@ async function losing(wf: Workflow, cleanUp: (wf: Workflow) => Promise<unknown>)
   await Promise.allSettled([loser]);
 }
 
+class Pager {
+  readonly #wf: Workflow;
+  readonly size = 10;
+  page = 0;
+
+  constructor(wf: Workflow) {
+    this.#wf = wf;
+  }
+
+  async all(fetch: () => Promise<unknown>, isParallel: boolean): Promise<unknown> {
+    const pages = [];
+    for (; this.page < 3; this.page++) {
+      pages.push(isParallel ? fetch() : await fetch());
+    }
+    return Promise.all(pages);
+  }
+
+  readonly readPage = (): Promise<number> => this.#wf.step(`page-${this.page}`, () => this.page);
+  readonly readSize = (): Promise<number> => this.#wf.step(`page-${this.page}`, () => this.size);
+}
+
+const paging = (pager: Pager, fetch: "readPage" | "readSize", isParallel: boolean): Promise<unknown> => pager.all(pager[fetch], isParallel);
 const numbered = (wf: Workflow, code: () => unknown): Promise<unknown> => wf.step("activity-0", () => code());
 const reserve = (): string => "reserved";
 const charge = (): string => "charged";
@@ -83,6 +105,9 @@ const FUNCTIONS: Record<string, [run: (wf: Workflow) => Promise<unknown>, warnin
     (wf) => wf.scope("s").step("pay", (_, order) => ({ then: (resolve: (result?: undefined) => void) => resolve(void (order.paid = true)) }), { args: [{ paid: false }] }),
     /^ARGUMENTS_CHANGED: The step "s\/pay" has changed its copy/,
   ],
+  "a counter in this that parallel steps read": [(wf) => paging(new Pager(wf), "readPage", true), /^ARGUMENTS_CHANGED: The step "page-[01]" reads "this.page"/],
+  "a counter in this that sequential steps read": [(wf) => paging(new Pager(wf), "readPage", false), /^$/],
+  "a constant in this that parallel steps read": [(wf) => paging(new Pager(wf), "readSize", true), /^$/],
   "an argument that a step only reads": [(wf) => wf.step("mail", (_, to) => to.forEach(String), { args: [new Set(["b", "a"])] }), /^$/],
   "an argument that a step changes and returns": [(wf) => wf.step("sort", (_, rows) => rows.sort(), { args: [[2, 1]] }), /^$/],
   "a loser's clean-up": [(wf) => losing(wf, (wf) => wf.step("unlock", () => 1)), /^STEP_NOT_AWAITED: The step "r\/slow\/unlock" has not run/],

@@ -152,7 +152,13 @@ internal sealed class Script : Workflow<JsonNode, JsonNode>
         {
             seen = [.. _notes];
         }
-        Task<JsonNode?> Body(StepAttempt attempt) => BodyAsync(wf, name, it, "step", null, seen.Count, attempt);
+        var changes = 0;
+        async Task<JsonNode?> Body(StepAttempt attempt)
+        {
+            var result = await BodyAsync(wf, name, it, "step", null, seen.Count, attempt);
+            changes += it["lossy"] is null ? 0 : 1;
+            return result;
+        }
         Func<Maybe<JsonNode?>, StepAttempt, Task>? undo =
             it["undo"] is { } body ? (result, attempt) => BodyAsync(wf, name, body, "undo", result.Value, seen.Count, attempt) : null;
         StepOptions options = new(new() { AttemptsMax = Number(it["attempts"]), PauseMs = Number(it["pause_ms"]) }, Time(it["timeout_ms"]), Limit(it["limit"]));

@@ -31,6 +31,7 @@ type body struct {
 	Throws      int
 	Fail        string
 	Nested      bool
+	Lossy       bool
 	Bytes       *int
 	Unencodable bool
 	Value       any
@@ -100,6 +101,8 @@ func (b body) apply(ctx *callboard.StepContext, wf *callboard.Workflow, line map
 		return nil, callboard.Errorf(codes.Aborted, "DECLINED", "%w", &declined{*b.Decline})
 	case b.Nested:
 		return nil, wf.Sleep("nested", time.Millisecond)
+	case b.Lossy:
+		return []any{1}, nil
 	case b.Bytes != nil:
 		return strings.Repeat("x", *b.Bytes), nil
 	case b.Unencodable:

@@ -230,6 +230,8 @@ class Script:
                 raise CallboardError({"reason": "DECLINED"}, error_class)
             if it.get("nested"):
                 self.apply({"op": "sleep", "name": "nested", "ms": 1})
+            if it.get("lossy"):
+                self.execution.send({"notice": {"reason": "FIELD_NOT_STORED", "message": "lossy"}})
             if "bytes" in it:
                 return "x" * it["bytes"]
             return object() if it.get("unencodable") else it.get("value")

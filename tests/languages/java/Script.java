@@ -213,8 +213,12 @@ record Script(Workflow<JsonNode> wf, String scope, Notes notes) {
       options = options.withUndo((value, step) ->
           body(it.get("undo"), step, event(name, "undo", value).put("seen", seen.size()).put("step_key", step.stepKey())));
     }
-    Workflow.Body<StepContext, JsonNode> code =
-        step -> body(it, step, event(name, "step", null).put("seen", seen.size()).set("checkpoint", step.checkpoint(JsonNode.class).orElse(null)));
+    int[] changes = {0};
+    Workflow.Body<StepContext, JsonNode> code = step -> {
+      JsonNode result = body(it, step, event(name, "step", null).put("seen", seen.size()).set("checkpoint", step.checkpoint(JsonNode.class).orElse(null)));
+      changes[0] += it.has("lossy") ? 1 : 0;
+      return result;
+    };
     JsonNode argument = it.path("observe").asBoolean() ? seen : it.get("argument");
     return argument == null ? wf.step(name, options, code) : wf.step(name, options, argument, (step, unused) -> code.run(step));
   }

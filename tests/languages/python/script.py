@@ -217,6 +217,8 @@ async def body(wf: Workflow, it: Fields, line: Fields, event: str, value: Any, *
         raise Declined(it["decline"])
     if it.get("nested"):
         await wf.sleep("nested", 0.001)
+    if it.get("lossy"):
+        it["is_changed"] = True
     if "bytes" in it:
         return "x" * it["bytes"]
     return object() if it.get("unencodable") else it.get("value")

@@ -40,6 +40,7 @@ type Attempt struct {
 	mu          sync.Mutex
 	report      *hostv1.StepReport
 	endedAt     time.Time
+	warnings    []*hostv1.WorkflowNotice
 	checkpoint  *typev1.Payload // nil once it is confirmed
 	stored      chan struct{}   // closed by that confirmation
 	confirmedAt time.Time
@@ -74,6 +75,13 @@ func (a *Attempt) SetCheckpoint(checkpoint *typev1.Payload) {
 		a.stored = make(chan struct{})
 	}
 	a.checkpoint = checkpoint
+}
+
+// SetWarnings sets the warnings that accompany the report.
+func (a *Attempt) SetWarnings(warnings []*hostv1.WorkflowNotice) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.warnings = warnings
 }
 
 // End records the outcome of the body. After a failure, it first waits until the next attempt would get the checkpoint.
@@ -162,6 +170,7 @@ func (a *Attempt) update() {
 	update.Checkpoint, update.Report = a.checkpoint, a.report
 	if a.report != nil {
 		update.ReportAgeMs = new(uint64(time.Since(a.endedAt).Milliseconds()))
+		update.Warnings = a.warnings
 	}
 	a.mu.Unlock()
 	result := a.registry.Exchange(a.listed, update)

@@ -997,7 +997,10 @@ type StepUpdate struct {
 	// ended. If it is set, only id, run, token and name are read.
 	Unstarted string `protobuf:"bytes,12,opt,name=unstarted,proto3" json:"unstarted,omitempty"`
 	// With a report, the milliseconds since the body ended. It gives the outcome its place after an outage of the nodes.
-	ReportAgeMs   *uint64 `protobuf:"varint,13,opt,name=report_age_ms,json=reportAgeMs,proto3,oneof" json:"report_age_ms,omitempty"`
+	ReportAgeMs *uint64 `protobuf:"varint,13,opt,name=report_age_ms,json=reportAgeMs,proto3,oneof" json:"report_age_ms,omitempty"`
+	// With a report, the execution's first notices with the reasons ARGUMENTS_CHANGED and FIELD_NOT_STORED. A replay has no
+	// attempts, so it would not send them again if they were lost with the turn. They never block the run.
+	Warnings      []*WorkflowNotice `protobuf:"bytes,14,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1121,6 +1124,13 @@ func (x *StepUpdate) GetReportAgeMs() uint64 {
 		return *x.ReportAgeMs
 	}
 	return 0
+}
+
+func (x *StepUpdate) GetWarnings() []*WorkflowNotice {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 // The answer to a StepUpdate.
@@ -2103,7 +2113,7 @@ const file_callboard_host_v1_workflow_proto_rawDesc = "" +
 	"\vstack_trace\x18\x04 \x01(\t\x12\x13\n" +
 	"\verror_class\x18\x05 \x01(\t\x12\x13\n" +
 	"\vafter_abort\x18\x06 \x01(\bB\t\n" +
-	"\aoutcome\"\x92\x03\n" +
+	"\aoutcome\"\xc7\x03\n" +
 	"\n" +
 	"StepUpdate\x12\n" +
 	"\n" +
@@ -2121,7 +2131,8 @@ const file_callboard_host_v1_workflow_proto_rawDesc = "" +
 	" \x01(\v2 .callboard.host.v1.CallOperation\x12\x0e\n" +
 	"\x06missed\x18\v \x01(\b\x12\x11\n" +
 	"\tunstarted\x18\f \x01(\t\x12\x1a\n" +
-	"\rreport_age_ms\x18\r \x01(\x04H\x00\x88\x01\x01B\x10\n" +
+	"\rreport_age_ms\x18\r \x01(\x04H\x00\x88\x01\x01\x123\n" +
+	"\bwarnings\x18\x0e \x03(\v2!.callboard.host.v1.WorkflowNoticeB\x10\n" +
 	"\x0e_report_age_ms\"\x92\x01\n" +
 	"\x10StepUpdateResult\x12\n" +
 	"\n" +
@@ -2262,25 +2273,26 @@ var file_callboard_host_v1_workflow_proto_depIdxs = []int32{
 	19, // 25: callboard.host.v1.StepUpdate.checkpoint:type_name -> callboard.type.v1.Payload
 	6,  // 26: callboard.host.v1.StepUpdate.report:type_name -> callboard.host.v1.StepReport
 	11, // 27: callboard.host.v1.StepUpdate.write:type_name -> callboard.host.v1.CallOperation
-	21, // 28: callboard.host.v1.StepUpdateResult.error:type_name -> callboard.type.v1.CallError
-	19, // 29: callboard.host.v1.StepUpdateResult.reply:type_name -> callboard.type.v1.Payload
-	22, // 30: callboard.host.v1.CallOperation.target:type_name -> callboard.type.v1.ActorId
-	19, // 31: callboard.host.v1.CallOperation.payload:type_name -> callboard.type.v1.Payload
-	18, // 32: callboard.host.v1.CallOperation.metadata:type_name -> callboard.host.v1.CallOperation.MetadataEntry
-	21, // 33: callboard.host.v1.WorkflowFinish.failure:type_name -> callboard.type.v1.CallError
-	21, // 34: callboard.host.v1.WorkflowFinish.exception:type_name -> callboard.type.v1.CallError
-	19, // 35: callboard.host.v1.WorkflowResponse.value:type_name -> callboard.type.v1.Payload
-	21, // 36: callboard.host.v1.WorkflowResponse.error:type_name -> callboard.type.v1.CallError
-	15, // 37: callboard.host.v1.WorkflowResponse.attempt:type_name -> callboard.host.v1.StepAttempt
-	16, // 38: callboard.host.v1.WorkflowResponse.undo:type_name -> callboard.host.v1.UndoOperation
-	4,  // 39: callboard.host.v1.WorkflowResponse.timed_out:type_name -> callboard.host.v1.WorkflowEmpty
-	19, // 40: callboard.host.v1.StepAttempt.checkpoint:type_name -> callboard.type.v1.Payload
-	19, // 41: callboard.host.v1.UndoOperation.value:type_name -> callboard.type.v1.Payload
-	42, // [42:42] is the sub-list for method output_type
-	42, // [42:42] is the sub-list for method input_type
-	42, // [42:42] is the sub-list for extension type_name
-	42, // [42:42] is the sub-list for extension extendee
-	0,  // [0:42] is the sub-list for field type_name
+	3,  // 28: callboard.host.v1.StepUpdate.warnings:type_name -> callboard.host.v1.WorkflowNotice
+	21, // 29: callboard.host.v1.StepUpdateResult.error:type_name -> callboard.type.v1.CallError
+	19, // 30: callboard.host.v1.StepUpdateResult.reply:type_name -> callboard.type.v1.Payload
+	22, // 31: callboard.host.v1.CallOperation.target:type_name -> callboard.type.v1.ActorId
+	19, // 32: callboard.host.v1.CallOperation.payload:type_name -> callboard.type.v1.Payload
+	18, // 33: callboard.host.v1.CallOperation.metadata:type_name -> callboard.host.v1.CallOperation.MetadataEntry
+	21, // 34: callboard.host.v1.WorkflowFinish.failure:type_name -> callboard.type.v1.CallError
+	21, // 35: callboard.host.v1.WorkflowFinish.exception:type_name -> callboard.type.v1.CallError
+	19, // 36: callboard.host.v1.WorkflowResponse.value:type_name -> callboard.type.v1.Payload
+	21, // 37: callboard.host.v1.WorkflowResponse.error:type_name -> callboard.type.v1.CallError
+	15, // 38: callboard.host.v1.WorkflowResponse.attempt:type_name -> callboard.host.v1.StepAttempt
+	16, // 39: callboard.host.v1.WorkflowResponse.undo:type_name -> callboard.host.v1.UndoOperation
+	4,  // 40: callboard.host.v1.WorkflowResponse.timed_out:type_name -> callboard.host.v1.WorkflowEmpty
+	19, // 41: callboard.host.v1.StepAttempt.checkpoint:type_name -> callboard.type.v1.Payload
+	19, // 42: callboard.host.v1.UndoOperation.value:type_name -> callboard.type.v1.Payload
+	43, // [43:43] is the sub-list for method output_type
+	43, // [43:43] is the sub-list for method input_type
+	43, // [43:43] is the sub-list for extension type_name
+	43, // [43:43] is the sub-list for extension extendee
+	0,  // [0:43] is the sub-list for field type_name
 }
 
 func init() { file_callboard_host_v1_workflow_proto_init() }

@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import functools
 import math
+from collections.abc import Callable
 
 from . import jsonvalue
 from .backoff import Backoff
@@ -114,12 +115,14 @@ class HostedAttempt:
         body: StepBody,
         turn: Turn,
         calls: StreamCalls,
+        find_warnings: Callable[[], list[pb.WorkflowNotice]],
     ) -> None:
         self.loop = asyncio.get_running_loop()
         self.aborted_at = math.inf
         self._attempts = attempts
         self._update = identity
         self._calls = calls
+        self._find_warnings = find_warnings
         self._is_detached = False
         self._reached_at = self.loop.time()
         self._sent_at = -math.inf
@@ -207,6 +210,7 @@ class HostedAttempt:
             await self.flush_checkpoint()
         was_aborted = self.aborted_at < math.inf and report.error.crashed
         self._update.report.SetInParent()
+        self._update.warnings.extend(self._find_warnings())
         if not was_aborted:
             self._update.report.CopyFrom(report)
         if self._is_detached:

@@ -86,6 +86,7 @@ class Execution:
         self.failed_cleanups = self._branches.failed_cleanups
         self._context = outside()
         self._warnings: set[str] = set()
+        self._repeated_warnings: list[pb.WorkflowNotice] = []
         self._is_blocked = False
         self._awaited_outcomes = 0
         self._signals = SignalWaits()
@@ -104,6 +105,9 @@ class Execution:
 
     def cancel(self) -> None:
         """Suspends the execution, unless it has ended."""
+        # The end records the objects again, which would hide what a running step has changed.
+        if self._own_attempts and not self._branches.is_running:
+            self._branches.report_changed_receivers()
         self._end(TurnResult(cancelled=Cancelled()))
 
     def spawn(self, work: Coroutine[Any, Any, T]) -> asyncio.Future[T]:
@@ -259,7 +263,11 @@ class Execution:
         """Sends the first warning with each key, which by default is the reason."""
         if self._number and (key or reason) not in self._warnings:
             self._warnings.add(key or reason)
-            self._send(pb.WorkflowRequest(notice=pb.WorkflowNotice(reason=reason, message=message)))
+            notice = pb.WorkflowNotice(reason=reason, message=message)
+            # A replay runs no steps, so it may not find these again.
+            if reason in ("ARGUMENTS_CHANGED", "FIELD_NOT_STORED"):
+                self._repeated_warnings.append(notice)
+            self._send(pb.WorkflowRequest(notice=notice))
 
     def block(self, reason: str, message: str) -> None:
         """Blocks the run, even if it already has a warning of this kind."""
@@ -349,9 +357,21 @@ class Execution:
             retry=operation.retry,
         )
         attempt = HostedAttempt(
-            self._attempts, identity, granted, operation.body, self._turn, self.stream_calls
+            self._attempts,
+            identity,
+            granted,
+            operation.body,
+            self._turn,
+            self.stream_calls,
+            self._find_attempt_warnings,
         )
         self._own_attempts[attempt] = self.spawn(self._report_attempt(operation, attempt))
+
+    def _find_attempt_warnings(self) -> list[pb.WorkflowNotice]:
+        """Checks what a body has changed, and returns the warnings that its updates repeat."""
+        if change := self._branches.receivers.describe_change():
+            self.warn("ARGUMENTS_CHANGED", change)
+        return self._repeated_warnings
 
     async def _report_attempt(self, operation: _Operation, attempt: HostedAttempt) -> None:
         name, task = operation.request.name, attempt.task
@@ -366,7 +386,6 @@ class Execution:
         if self._attempts.is_closed:
             # In the turn, an error from the host's shutdown would count as a failed attempt.
             return
-        self._branches.report_changed_receivers()
         report = task.result() if task.done() else pb.StepReport()
         operation.request = pb.WorkflowRequest(name=name, report=report)
         self._send(operation.request, operation)

@@ -112,6 +112,7 @@ export class AttemptRegistry implements AttemptReporter {
       checkpoint,
       report: attempt.endedByAbort ? NO_REPORT : report,
       reportAgeMs: endedAt === undefined ? undefined : BigInt(Math.round(performance.now() - endedAt)),
+      warnings: (report && execution.branches.attemptWarnings) ?? [],
     });
     if (error === undefined) {
       entry.reachedAt = this.#now;

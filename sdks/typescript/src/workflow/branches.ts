@@ -27,6 +27,8 @@ const { setImmediate } = globalThis;
 
 /** How many `setImmediate` calls of the function may hold back one event. A loop that polls would hold it for ever. */
 const YIELDS_MAX = 10_000;
+/** The reasons of the warnings that a replay may not find again, because it runs no steps. */
+const ATTEMPT_WARNINGS = ["ARGUMENTS_CHANGED", "FIELD_NOT_STORED"];
 const ADVICE = "A replay cannot repeat it. Use wf.sleep, wf.race or an operation's timeout instead of a timer, and move I/O into a step.";
 
 /** Counts the iterations of the event loop in which events were handed over. All executions share one immediate for it. */
@@ -41,6 +43,8 @@ function closeIteration(): void {
 export class Branches {
   /** The number of times that an event, also a foreign one, has woken the function. */
   reaction = 0;
+  /** The warnings that the updates of attempts repeat. */
+  attemptWarnings: { readonly reason: string; readonly message: string }[] | undefined;
   /** The number of events that have been handed over. */
   #events = 0;
   /** Unset after the execution's end, so that a leaked async context does not keep the execution alive. */
@@ -214,6 +218,9 @@ export class Branches {
   warn(reason: string, message: string): void {
     if (!this.#warnings?.has(reason)) {
       (this.#warnings ??= new Set()).add(reason);
+      if (ATTEMPT_WARNINGS.includes(reason)) {
+        this.attemptWarnings = [...(this.attemptWarnings ?? []), { reason, message }];
+      }
       this.#observer?.notice(reason, message, false);
     }
   }

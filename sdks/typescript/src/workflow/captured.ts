@@ -9,6 +9,7 @@ import type { Code, Variables } from "./closures.js";
 import { readClosure } from "./closures.js";
 import type { WorkflowExecution } from "./execution.js";
 import type { Step } from "./step.js";
+import { watchThis } from "./this-fields.js";
 
 const IDENTIFIER = /(?<![\w$]|[^.]\.)[A-Za-z_$][\w$]*/g;
 const ASSIGNMENT = String.raw`\s*(\+\+|--|([-+*/%&|?]*)=(?![=>]))`;
@@ -56,19 +57,25 @@ class Budget {
 const budget = new Budget();
 
 /** Returns a step that reports what `code` captures, and warns if those variables change. */
-export function watchCaptured({ def, branches, alwaysReplays }: WorkflowExecution, step: Step, code: Code): Step {
+export function watchCaptured(execution: WorkflowExecution, step: Step, code: Code): Step {
+  const { def, branches, alwaysReplays } = execution;
   const source = String(code);
   if (!alwaysReplays && !budget.allows(source)) {
     return step;
   }
   const captured = budget.spend(() => new Captured(code, source, def.run));
+  const findStaleField = IS_ARROW.test(source) ? budget.spend(() => watchThis(branches, source)) : undefined;
   const warn = (problem: string): void => branches.warn("ARGUMENTS_CHANGED", `The step "${step.name}" ${problem}.`);
   const body: Step["body"] = async (context) => {
     const stale = budget.spend(() => captured.findStale());
     if (stale !== undefined) {
       warn(`reads the variable "${stale}", which the function has changed since it requested the step; pass the value in "args"`);
     }
-    const { reaction } = branches;
+    const field = findStaleField?.();
+    if (field !== undefined) {
+      warn(`reads "${field}", which may have changed since the function requested the step; pass the value in "args"`);
+    }
+    const { wakeups } = execution;
     let result: unknown;
     try {
       result = await step.body(context);
@@ -79,7 +86,7 @@ export function watchCaptured({ def, branches, alwaysReplays }: WorkflowExecutio
       }
     }
     // After another outcome, the function may have changed the object on purpose.
-    const changed = branches.reaction === reaction && stale === undefined ? budget.spend(() => captured.findModified()[0]) : undefined;
+    const changed = execution.wakeups === wakeups && stale === undefined ? budget.spend(() => captured.findModified()[0]) : undefined;
     if (changed !== undefined) {
       warn(`captures "${changed}", which has changed while the step ran; return what the step changes, and pass what the function changes in "args"`);
     }

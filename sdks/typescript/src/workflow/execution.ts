@@ -87,6 +87,8 @@ export class WorkflowExecution implements BranchObserver {
   /** The operation names that were used, with their compensations. */
   readonly #names = new Map<string, Compensation | undefined>();
   #index = 0;
+  /** The number of responses that have granted an attempt. */
+  #grants = 0;
   /** The index of the last request whose response nothing waits for. */
   #unawaitedIndex = -1;
   #writes: Set<(outcome: CallOutcome) => void> | undefined;
@@ -114,6 +116,11 @@ export class WorkflowExecution implements BranchObserver {
 
   get logger(): Logger {
     return this.#environment.logger;
+  }
+
+  /** The number of times that the function's own code has continued. */
+  get wakeups(): number {
+    return this.branches.reaction - this.#grants;
   }
 
   get payloadBytesMax(): number {
@@ -379,6 +386,7 @@ export class WorkflowExecution implements BranchObserver {
       this.#eager = response.eager && this.#pending.size === 0 && response.index > this.#unawaitedIndex;
       this.#isIdle = false;
       this.#isHandlingStop = response.response.case === "error" && STOPS.includes(response.response.value.reason);
+      this.#grants += Number(response.response.case === "attempt");
       this.branches.begin();
       listener?.(response);
     }

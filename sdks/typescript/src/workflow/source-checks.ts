@@ -4,16 +4,15 @@ import { readFileSync } from "node:fs";
 import type { Frame } from "./call-site.js";
 
 const SITES_MAX = 1_000;
-const STATEMENT_LINES_MAX = 10;
 
 const results = new Map<string, boolean>();
 
-/** Tests the lines that begin at a place and the lines before them, once for each subject. */
+/** Tests the file's lines from a place onwards, and those before it, once for each subject. */
 export function checkSource({ file, line, column }: Frame, subject: string | undefined, test: (lines: string[], earlier: string[]) => boolean): boolean {
   const key = `${subject}:${file}:${line}:${column}`;
   if (!results.has(key) && results.size < SITES_MAX) {
     const earlier = readLines(file);
-    const lines = earlier.splice(Number(line) - 1).slice(0, STATEMENT_LINES_MAX);
+    const lines = earlier.splice(Number(line) - 1);
     results.set(key, test(lines, earlier));
   }
   return results.get(key) === true;

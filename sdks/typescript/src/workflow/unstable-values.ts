@@ -18,6 +18,7 @@ const WARNINGS = {
 };
 /** How many calls, and how many uses of `Date`, one execution checks, because each check takes a stack trace. */
 const CHECKS_MAX = 100;
+const STATEMENT_LINES_MAX = 10;
 /** The packages that make these calls only for their result. */
 const VALUE_LIBRARIES = new Set<string | undefined>(["dayjs", "date-fns", "uuid", "ulid"]);
 /** These packages also read the clock to parse a fixed time, so only the calls that need the present count. */
@@ -81,7 +82,7 @@ function readsClock(frame: Frame): boolean {
   return checkSource(frame, "Date", ([own = "", ...next]) => {
     const at = Number(frame.column) - 1;
     // The runtime attributes a read to the start of its statement, or to the last call of an arrow function's expression.
-    const nearest = own[at - 1] === "." ? own.slice(0, at).match(DATE)?.at(-1) : [own.slice(at), ...next].join().match(DATE)?.[0];
+    const nearest = own[at - 1] === "." ? own.slice(0, at).match(DATE)?.at(-1) : [own.slice(at), ...next.slice(0, STATEMENT_LINES_MAX - 1)].join().match(DATE)?.[0];
     return nearest === "Date()";
   });
 }

@@ -16,7 +16,7 @@ use crate::{
     journal::{Entry, Event},
     pending::Phase,
     state::{RunState, Status},
-    value::{Failure, Value},
+    value::{Failure, Value, shortened},
 };
 
 /// The updates that a run keeps only in memory. Their hosts repeat them until they are stored.
@@ -35,6 +35,13 @@ impl Updates {
         mut execution: Option<&mut Execution>,
         mut update: StepUpdate,
     ) -> StepUpdateResult {
+        let warnings = std::mem::take(&mut update.warnings);
+        if update.token == state.token {
+            for warning in warnings {
+                let reason = shortened(warning.reason, limits::NAME_BYTES_MAX);
+                lifecycle::warn(cx, state, &reason, warning.message);
+            }
+        }
         if self.collect(cx, state, execution.as_deref_mut(), &mut update) {
             return result(false, false);
         }

@@ -199,6 +199,7 @@ defmodule Script do
     if it["nested"], do: sleep!(wf, "nested", 1)
 
     cond do
+      it["lossy"] -> %{1 => 1}
       it["bytes"] -> String.duplicate("x", it["bytes"])
       it["unencodable"] -> self()
       true -> it["value"]

@@ -22,6 +22,7 @@ interface Body {
   throws?: number;
   fail?: string;
   nested?: boolean;
+  lossy?: boolean;
   bytes?: number;
   unencodable?: boolean;
   value?: unknown;
@@ -209,6 +210,7 @@ async function runBody(wf: Workflow, body: Body, step: StepContext, line: { even
   if (body.fail) throw new ActorError(Code.ABORTED, body.fail, "The step failed.");
   if (body.decline !== undefined) throw new Declined(body.decline);
   if (body.nested) await wf.sleep("nested", 1);
+  if (body.lossy) body.lossy = false;
   if (body.bytes !== undefined) return "x".repeat(body.bytes);
   return body.unencodable ? new WeakMap() : (body.value ?? null);
 }

@@ -14,7 +14,7 @@ use std::{
 
 use callboard_proto::{
     host::v1::{
-        Turn, TurnCall, TurnCallResult, TurnMessage, TurnsAlive, host_frame::Frame,
+        Turn, TurnCall, TurnCallResult, TurnMessage, TurnsAlive, WorkflowNotice, host_frame::Frame,
         turn_call_result::Outcome,
     },
     types::v1::CallError,
@@ -90,6 +90,8 @@ struct Progress {
     events: VecDeque<ExecutionEvent>,
     /// By the index of their requests.
     unstarted: BTreeMap<u32, UnstartedStep>,
+    /// The notices that the updates of attempts repeat.
+    warnings: Vec<WorkflowNotice>,
     window: i64,
     has_streamed: bool,
 }
@@ -304,6 +306,7 @@ impl TurnHandle {
             calls: BTreeMap::new(),
             events: VecDeque::new(),
             unstarted: BTreeMap::new(),
+            warnings: Vec::new(),
             window: turn.window_bytes.into(),
             has_streamed: false,
         });

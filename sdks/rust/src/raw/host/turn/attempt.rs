@@ -343,6 +343,7 @@ impl RunningAttempt {
 
     /// Returns the result if the update has reached the run.
     async fn send_update(&self) -> Option<StepUpdateResult> {
+        let warnings = self.0.turn.0.progress.lock().warnings.clone();
         let (update, count) = {
             let progress = self.0.progress.borrow();
             let update = StepUpdate {
@@ -351,6 +352,7 @@ impl RunningAttempt {
                 report_age_ms: progress
                     .ended_at
                     .and_then(|it| it.elapsed().as_millis().try_into().ok()),
+                warnings: if progress.report.is_some() { warnings } else { Vec::new() },
                 ..self.0.identity.clone()
             };
             (update, progress.checkpoint_count)

@@ -17,6 +17,8 @@ use crate::{
 
 const CUSTOM_STATUS_BYTES_MAX: u32 = 16 << 10;
 const ERROR_CLASS_BYTES_MAX: usize = 16 << 10;
+/// The reasons of the warnings that a replay may not find again, because it runs no steps.
+const ATTEMPT_WARNINGS: [&str; 2] = ["ARGUMENTS_CHANGED", "FIELD_NOT_STORED"];
 
 /// A frame from the node for an execution.
 #[derive(Debug)]
@@ -39,6 +41,14 @@ impl TurnHandle {
     pub fn send_request(&self, mut request: WorkflowRequest) -> Result<()> {
         self.fit_request(&mut request)?;
         let mut progress = self.0.progress.lock();
+        if let Some(Request::Notice(notice)) = &request.request
+            && ATTEMPT_WARNINGS.contains(&notice.reason.as_str())
+            && progress.warnings.iter().all(|it| it.reason != notice.reason)
+        {
+            let mut warning = notice.clone();
+            shorten(&mut warning.message);
+            progress.warnings.push(warning);
+        }
         if progress.is_over() {
             return Err(turn_is_over().into());
         }

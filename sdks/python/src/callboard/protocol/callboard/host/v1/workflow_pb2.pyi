@@ -370,6 +370,7 @@ class StepUpdate(_message.Message):
     MISSED_FIELD_NUMBER: _typing.Literal[11]
     UNSTARTED_FIELD_NUMBER: _typing.Literal[12]
     REPORT_AGE_MS_FIELD_NUMBER: _typing.Literal[13]
+    WARNINGS_FIELD_NUMBER: _typing.Literal[14]
     id: _builtins.int
     """A number that the StepUpdateResult repeats."""
     @_builtins.property
@@ -410,6 +411,12 @@ class StepUpdate(_message.Message):
     """
     report_age_ms: _builtins.int
     """With a report, the milliseconds since the body ended. It gives the outcome its place after an outage of the nodes."""
+    @_builtins.property
+    def warnings(self) -> _containers.RepeatedCompositeFieldContainer[WorkflowNotice]:
+        """With a report, the execution's first notices with the reasons ARGUMENTS_CHANGED and FIELD_NOT_STORED. A replay has no
+        attempts, so it would not send them again if they were lost with the turn. They never block the run.
+        """
+        ...
     def __init__(
         self,
         *,
@@ -426,6 +433,7 @@ class StepUpdate(_message.Message):
         missed: _builtins.bool | None = ...,
         unstarted: _builtins.str | None = ...,
         report_age_ms: _builtins.int | None = ...,
+        warnings: _abc.Iterable[WorkflowNotice] | None = ...,
     ) -> None: ...
     def HasField(self, field_name: _typing.Literal["run", "retry", "checkpoint", "report", "write", "report_age_ms"]) -> _builtins.bool: ...
 

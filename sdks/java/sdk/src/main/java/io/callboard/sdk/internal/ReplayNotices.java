@@ -5,16 +5,22 @@ import io.callboard.host.v1.WorkflowNotice;
 import io.callboard.type.v1.CallError;
 import java.util.HashSet;
 import java.util.LinkedHashMap;
+import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
+import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.Future;
 import java.util.function.Consumer;
 
 /** Reports the code of an execution that a replay may not repeat. The scheduler's lock guards it. */
 final class ReplayNotices {
   private static final String FIELD_IGNORED = "FIELD_IGNORED";
+  /** The reasons of the warnings that a replay may not find again, because it runs no steps. */
+  private static final Set<String> ATTEMPT_WARNINGS = Set.of("ARGUMENTS_CHANGED", "FIELD_NOT_STORED");
 
+  /** The warnings that the updates of attempts repeat. Reading them needs no lock. */
+  final List<WorkflowNotice> repeated = new CopyOnWriteArrayList<>();
   private final Consumer<WorkflowNotice> sender;
   private final Set<String> warned = new HashSet<>();
   /** The futures that have a native timeout, with the call that has set it. */
@@ -141,7 +147,11 @@ final class ReplayNotices {
 
   private void send(String reason, String message, boolean blocks) {
     if (warned.add(reason.equals(FIELD_IGNORED) ? message : reason) || blocks) {
-      sender.accept(WorkflowNotice.newBuilder().setReason(reason).setMessage(message).setBlocks(blocks).build());
+      WorkflowNotice notice = WorkflowNotice.newBuilder().setReason(reason).setMessage(message).setBlocks(blocks).build();
+      if (ATTEMPT_WARNINGS.contains(reason)) {
+        repeated.add(notice);
+      }
+      sender.accept(notice);
     }
   }
 }

@@ -130,6 +130,7 @@ final class RunningAttempt {
     Optional.ofNullable(sent).ifPresent(update::setCheckpoint);
     if (published != null) {
       update.setReport(published).setReportAgeMs(TimeUnit.NANOSECONDS.toMillis(System.nanoTime() - endedAt));
+      update.addAllWarnings(requests.notices.repeated);
     }
     registry.exchange(update, result -> {
       if (!result.hasError()) {
