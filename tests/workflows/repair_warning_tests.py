@@ -34,6 +34,13 @@ def test_a_fork_warns_while_its_source_can_compensate(app):
     assert fork(app, run, "pack") == ""
 
 
+def test_a_fork_warns_that_it_can_compensate_for_a_completed_source(app):
+    run = app.start(step("pay", undo={}), step("mail"))
+    run.result()
+    assert fork(app, run, "mail").startswith("FORK_MAY_COMPENSATE: if this fork fails")
+    assert fork(app, run, "pay") == ""
+
+
 def test_a_retry_starts_no_step_whose_deadline_has_passed(app):
     deadline = op("sleep", "deadline", until_ms=app.node.advance(0) + 600_000)
     pay = version(v1=[step("pay", fail="DOWN")], v2=[step("pay")])

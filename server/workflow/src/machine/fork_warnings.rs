@@ -36,6 +36,14 @@ pub(super) fn find(
         );
         warnings.push(("SOURCE_MAY_COMPENSATE", text));
     }
+    if let Some(entry) = copied.iter().find(|it| it.undo && status == Status::Completed) {
+        let text = format!(
+            "if this fork fails or is cancelled, it compensates the copied operation {:?}, on which the completed run \
+             {source:?} relies. To end the fork without that, terminate it",
+            entry.name
+        );
+        warnings.push(("FORK_MAY_COMPENSATE", text));
+    }
     warnings
 }
 
