@@ -49,7 +49,8 @@ fn a_stale_copy_of_a_data_directory_is_rejected_without_disruption() {
 
 #[test]
 fn nodes_that_do_not_lead_refuse_an_old_copy_and_do_not_take_it_for_the_node() {
-    let mut nodes = cluster(3, |_| {});
+    // Long timeouts prevent elections, because the test chooses the leader.
+    let mut nodes = cluster(3, long_timeouts);
     let id = nodes[2].id();
     nodes[2].stop();
     let copied = nodes[2].copied();
