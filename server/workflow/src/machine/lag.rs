@@ -103,9 +103,29 @@ impl Lag {
         let late = late.map(|(kind, name, target, _)| label(kind, name, target));
         let unbegun =
             self.unbegun.iter().find(|it| is_stopped(&it.0) && history.get(&it.0).is_none());
-        if let Some(loser) = late.or(unbegun.map(|it| it.1.label.clone())) {
+        let loser = late.or(unbegun.map(|it| it.1.label.clone()));
+        if let Some(loser) = loser.or_else(|| self.find_undelivered(history, is_stopped)) {
             report_lost(cx, state, &loser);
         }
+    }
+
+    /// Returns a sleep or a limit that was due before the latest event. It had ended when a slow host received that
+    /// event, so it was no longer among the operations that the event could overtake.
+    fn find_undelivered(
+        &self,
+        history: &History,
+        is_stopped: impl Fn(&String) -> bool,
+    ) -> Option<String> {
+        let overtaken = history.unfixed_outcomes().find(|it| {
+            let due_at = it.at.saturating_sub(it.late_ms).saturating_sub(it.delay_ms);
+            matches!(it.kind, Some(Kind::Sleep | Kind::Limit))
+                && it.is_replaceable()
+                && !it.shielded
+                && it.delay_ms > 0
+                && due_at < self.present(history)
+                && is_stopped(&it.name)
+        })?;
+        Some(label(overtaken.kind?, &overtaken.name, &overtaken.target))
     }
 
     pub(super) fn on_begun(
