@@ -203,6 +203,11 @@ impl Entry {
         self.event == Event::Ended && self.kind == Some(Kind::Signal) && self.value.is_some()
     }
 
+    /// Returns when the operation has ended, or when its timer should have fired.
+    pub(crate) fn occurred_at(&self) -> i64 {
+        self.at.saturating_sub(self.late_ms)
+    }
+
     /// Returns true if a stop can replace this outcome with an error. A signal would be lost that way.
     pub(crate) fn is_replaceable(&self) -> bool {
         let may_replace = |kind: Kind| kind.is_wait() || kind.has_effect() || kind == Kind::Limit;

@@ -294,7 +294,12 @@ impl History {
         Some((*rank, self.known.get(name)?.outcome.as_deref()?))
     }
 
-    /// Returns the outcomes for which the function waits, and on whose places no stored decision depends.
+    /// Returns the outcomes for which the function waits, in their order.
+    pub(super) fn awaited_outcomes(&self) -> impl Iterator<Item = &Entry> {
+        self.order.awaited().filter_map(|name| self.known.get(name)?.outcome.as_deref())
+    }
+
+    /// Returns those on whose places no stored decision depends.
     pub(super) fn unfixed_outcomes(&self) -> impl Iterator<Item = &Entry> {
         self.order.unfixed().filter_map(|name| self.known.get(name)?.outcome.as_deref())
     }

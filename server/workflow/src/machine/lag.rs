@@ -5,7 +5,7 @@
 //! which it was *due*. The run warns if the function receives an event ahead of an operation that may have been due earlier.
 
 use callboard_proto::host::v1::{WorkflowRequest, workflow_request::Request};
-use callboard_types::workflows::SIGNAL_PREFIX;
+use callboard_types::{limits, workflows::SIGNAL_PREFIX};
 
 use super::{history::History, lifecycle::warn, request::describe};
 use crate::{
@@ -83,7 +83,7 @@ impl Lag {
         }
     }
 
-    /// Checks the steps, calls and children that the function is about to stop. Nobody knows when they were due.
+    /// Checks the effects and the unbegun operations that the function is about to stop. Nobody knows when they were due.
     pub(super) fn on_stop(
         &self,
         cx: &mut Context<'_>,
@@ -103,29 +103,9 @@ impl Lag {
         let late = late.map(|(kind, name, target, _)| label(kind, name, target));
         let unbegun =
             self.unbegun.iter().find(|it| is_stopped(&it.0) && history.get(&it.0).is_none());
-        let loser = late.or(unbegun.map(|it| it.1.label.clone()));
-        if let Some(loser) = loser.or_else(|| self.find_undelivered(history, is_stopped)) {
+        if let Some(loser) = late.or(unbegun.map(|it| it.1.label.clone())) {
             report_lost(cx, state, &loser);
         }
-    }
-
-    /// Returns a sleep or a limit that was due before the latest event. It had ended when a slow host received that
-    /// event, so it was no longer among the operations that the event could overtake.
-    fn find_undelivered(
-        &self,
-        history: &History,
-        is_stopped: impl Fn(&String) -> bool,
-    ) -> Option<String> {
-        let overtaken = history.unfixed_outcomes().find(|it| {
-            let due_at = it.at.saturating_sub(it.late_ms).saturating_sub(it.delay_ms);
-            matches!(it.kind, Some(Kind::Sleep | Kind::Limit))
-                && it.is_replaceable()
-                && !it.shielded
-                && it.delay_ms > 0
-                && due_at < self.present(history)
-                && is_stopped(&it.name)
-        })?;
-        Some(label(overtaken.kind?, &overtaken.name, &overtaken.target))
     }
 
     pub(super) fn on_begun(
@@ -179,7 +159,7 @@ impl Lag {
         if known.kind == Kind::Race || is_own_doing {
             return;
         }
-        let occurred_at = known.arrived_at.unwrap_or(outcome.at.saturating_sub(outcome.late_ms));
+        let occurred_at = known.arrived_at.unwrap_or(outcome.occurred_at());
         let is_cancelled = known.kind.is_wait() && outcome.error.is_some();
         let delay_ms =
             if known.arrived_at.is_some() || is_cancelled { 0 } else { outcome.delay_ms };
@@ -203,7 +183,8 @@ impl Lag {
         let event = Event { at, delay_ms, is_wait, was_missed };
         let mut unbegun = self.unbegun.iter().map(|it| &it.1).filter(|it| is_wait && it.at < at);
         let overtaken = unbegun.next().map(|it| it.label.clone());
-        if let Some(overtaken) = overtaken.or_else(|| event.find_overtaken(cx, state)) {
+        let overtaken = overtaken.or_else(|| event.find_overtaken(cx, state));
+        if let Some(overtaken) = overtaken.or_else(|| event.find_overtaken_outcome(history)) {
             report_overtaken(cx, state, &own(), &overtaken);
         } else if is_wait && is_latest {
             self.latest_event = Some(Due { label: own(), at });
@@ -227,6 +208,18 @@ impl Event {
         let mut open = state.waiting.iter().filter(|it| it.stop.is_none() && !it.is_compensation());
         let overtaken = open.find(|it| self.overtakes(cx, it))?;
         Some(label(overtaken.kind, &overtaken.name, &overtaken.target))
+    }
+
+    /// Checks the operations that have ended while a slow host was still reacting to an earlier event.
+    fn find_overtaken_outcome(&self, history: &History) -> Option<String> {
+        let mut later = history.awaited_outcomes().skip(1).take(limits::RUN_PENDING_MAX);
+        let overtaken = later.find(|it| {
+            it.is_replaceable()
+                && (self.is_wait || it.kind.is_some_and(Kind::is_wait))
+                && it.delay_ms - self.delay_ms >= GAP_MS_MIN
+                && it.occurred_at().saturating_sub(it.delay_ms) < self.at
+        })?;
+        Some(label(overtaken.kind?, &overtaken.name, &overtaken.target))
     }
 
     fn overtakes(&self, cx: &Context<'_>, pending: &Pending) -> bool {

@@ -85,6 +85,11 @@ impl Order {
         }
     }
 
+    /// Returns the names of the awaited outcomes, in their order.
+    pub(super) fn awaited(&self) -> impl Iterator<Item = &String> {
+        self.awaited.iter().map(|it| &it.1)
+    }
+
     /// Returns the names of the awaited outcomes, if new ones may be placed before them.
     pub(super) fn unfixed(&self) -> impl Iterator<Item = &String> {
         let is_open = self.is_open();

@@ -5,6 +5,7 @@ mod attempts;
 mod conditional_notices;
 mod fixture;
 mod formats;
+mod lag;
 mod late_reports;
 mod limiter;
 mod limits;
