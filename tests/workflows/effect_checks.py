@@ -13,16 +13,16 @@ def own_name(event):
 
 
 def identity(event):
-    return event["execution"], event["name"], event["attempt"]
+    return event["execution"], event["name"], event["attempt"], event["event"] in ("undo", "undone")
 
 
 def peak(events):
     """Returns the most bodies that ran at once. The end of a killed body is unknown."""
-    ended = {identity(it) for it in events if it["event"] == "ended"}
+    ended = {identity(it) for it in events if it["event"] in ("ended", "undone")}
     running = most = 0
     for event in events:
-        if event["event"] in ("step", "ended") and identity(event) in ended:
-            running += 1 if event["event"] == "step" else -1
+        if event["event"] in ("step", "undo", "ended", "undone") and identity(event) in ended:
+            running += 1 if event["event"] in ("step", "undo") else -1
             most = max(most, running)
     return most
 
@@ -70,7 +70,8 @@ class Effects:
             step = self.program.steps[name]
             kinds = [it["event"] for it in events]
             assert kinds.count("step") <= step.get("attempts", DEFAULT_ATTEMPTS), name
-            assert peak(events) <= 1, f"two attempts of {name} overlap"
+            attempts = [it for it in events if it["event"] in ("step", "ended")]
+            assert peak(attempts) <= 1, f"two attempts of {name} overlap"
             is_forgotten = self.part_of(events[0]) != list(self.final)[-1]
             if status == "completed" or is_forgotten or "undo" not in step:
                 assert "undo" not in kinds, f"{name} was compensated"
@@ -87,7 +88,9 @@ def check_limits(programs, events):
     by_limit = collections.defaultdict(list)
     for event in events:
         program = programs.get(event["run"])
-        if program and (kind := program.limited.get(own_name(event))):
+        kind = program and program.limited.get(own_name(event))
+        # A run has released its own permit before it compensates.
+        if kind == "step" or (kind and event["event"] in ("step", "ended")):
             by_limit[kind, program.group].append(event)
     for (kind, group), own in by_limit.items():
         assert peak(own) <= LIMITS[kind], f"the limit {kind}-{group} was exceeded"

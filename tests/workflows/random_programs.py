@@ -118,6 +118,8 @@ class Program:
         if self.chance(0.2):
             made["limit"] = {"key": f"step-{self.group}", "concurrency": LIMITS["step"]}
             self.limited[name] = "step"
+            if "undo" in made:
+                made["undo"] = {"ms": min(ms, 300)}
         if may_fail and self.chance(0.4):
             made |= {"attempts": self.random.randint(1, 3), "throws": self.random.randint(0, 2)}
         if may_fail and self.chance(0.1):

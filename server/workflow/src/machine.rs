@@ -28,6 +28,7 @@ mod history;
 mod host;
 mod idle;
 mod idle_point;
+mod inherited_limits;
 mod known;
 mod lag;
 mod last_request;
@@ -35,6 +36,7 @@ mod late_outcomes;
 mod late_reports;
 mod lifecycle;
 pub(crate) mod limiter;
+mod lost_locks;
 mod matching;
 pub(crate) mod operations;
 mod order;
@@ -58,6 +60,7 @@ mod stuck;
 mod tentative;
 mod turn_result;
 mod unclaimed;
+mod undo_limits;
 mod undo_stack;
 mod updates;
 mod voided;
@@ -124,6 +127,7 @@ impl Run {
         let delay_ms = delay_ms.and_then(|it| it.parse::<u32>().ok()).unwrap_or(0);
         let mut run = Self::load(new_state(cx, &start.input, &start.seed));
         run.state.parents.extend(start.parent);
+        run.state.inherited_limits = inherited_limits::take(&mut start.metadata);
         run.begin_journal(cx, start.input, start.metadata, delay_ms.into());
         run.has_not_begun = true;
         run.advance(cx);
@@ -487,6 +491,7 @@ impl Run {
         state.waiting.interrupt(cx, number, disconnect);
         let blocked = match self.setbacks.review(cx, state, end) {
             End::Suspended => {
+                inherited_limits::check(cx, state);
                 cx.changes.must_save = true;
                 return state.active = false;
             }

@@ -116,6 +116,9 @@ pub struct Pending {
     /// The concurrency, the rate and the period of the requested permit.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) limit: Option<(u32, u32, u64)>,
+    /// When an undo stops waiting for the permit of its next attempt.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) permit_deadline: Option<i64>,
     /// True for a limit in front of stored operations: a deploy has added it, or a retry or a fork needs its permit again.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) in_replay: bool,

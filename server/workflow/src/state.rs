@@ -192,6 +192,9 @@ pub struct RunState {
     /// True if the run has told its parents that an outage has delayed it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) is_behind: bool,
+    /// The fingerprints of the limits of which the run's ancestors held permits when they started their children.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) inherited_limits: Vec<String>,
 }
 
 /// A problem that does not stop the run.
@@ -317,7 +320,7 @@ impl RunState {
     #[must_use]
     pub fn next_due(&self) -> Option<i64> {
         let retry_at = self.blocked.as_ref().and_then(|blocked| blocked.retry_at);
-        // Most calls end long before their deadline, so they get a timer only when the run is suspended.
+        // Most operations end long before their deadline, so they get a timer only when the run is suspended.
         let waits = self.waiting.next_due(!self.active);
         [waits, retry_at, self.expires_at, self.stragglers.next_due()].into_iter().flatten().min()
     }

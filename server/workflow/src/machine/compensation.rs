@@ -2,7 +2,9 @@
 
 use callboard_proto::host::v1::{UndoOperation, workflow_response::Response};
 
-use super::{history::History, host::HostLink, lifecycle::warn, undo_stack::Undo};
+use super::{
+    history::History, host::HostLink, lifecycle::warn, undo_limits::UndoLimits, undo_stack::Undo,
+};
 use crate::{
     context::Context,
     journal::{Entry, Event, Kind},
@@ -21,6 +23,7 @@ pub(super) struct Compensation {
     /// The name of the compensation that the host was last told to run.
     undoing: String,
     refusals_left: usize,
+    pub(super) limits: UndoLimits,
     /// True once the host may end its turn.
     pub(super) is_done: bool,
 }
@@ -74,6 +77,7 @@ impl Compensation {
             }
             Some(undo) => {
                 self.undoing.clone_from(&undo.name);
+                self.limits.on_undoing(&undo.of);
                 cx.changes.must_save |= !std::mem::replace(&mut state.compensated, true);
                 Some(Response::Undo(UndoOperation {
                     of: undo.of.clone(),

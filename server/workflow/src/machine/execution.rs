@@ -21,7 +21,9 @@ use super::{
     host::HostLink,
     idle::{self, Divergence},
     last_request::{LastRequest, check_refused},
-    lifecycle, matching, own_permits,
+    lifecycle,
+    lost_locks::LostLocks,
+    matching, own_permits,
     permits::{self, ExpectedReleases, HoldAndWait},
     reports,
     request::{self, has_capacity, identify, is_journal_full},
@@ -68,6 +70,7 @@ pub(super) struct Execution {
     divergence: Divergence,
     hold_and_wait: HoldAndWait,
     expected_releases: ExpectedReleases,
+    lost_locks: LostLocks,
     /// The end that is due. Running steps finish first, because they would be repeated otherwise.
     end: Option<End>,
 }
@@ -164,6 +167,7 @@ impl Execution {
         }
         self.host.on_activity(cx.now.tick);
         self.expected_releases.on_request(&asked.request, state, &self.history);
+        self.lost_locks.on_request(cx, state, &self.history, &asked.request);
         let attempts = &mut self.starter.attempts;
         match asked.request.request {
             Some(Request::Watch(_)) => attempts.watch(cx, &mut self.host, name, index),
@@ -255,7 +259,7 @@ impl Execution {
                     self.compensation.count_refusal();
                 }
                 match matching::check(cx, state, &mut self.history, request, (kind, &target)) {
-                    Ok(()) => self.attach(state, asked),
+                    Ok(()) => self.attach(cx, state, asked),
                     Err(blocked) => self.block(blocked),
                 }
             }
@@ -295,7 +299,9 @@ impl Execution {
     }
 
     /// Lets a request wait for a known operation.
-    fn attach(&mut self, state: &RunState, Asked { request, rejection, .. }: Asked) {
+    fn attach(&mut self, cx: &Context<'_>, state: &RunState, asked: Asked) {
+        let Asked { mut request, rejection, .. } = asked;
+        self.compensation.limits.apply(cx, state, &mut request);
         self.history.wait(&request.name, request.index);
         if let Some(details) = request.request
             && state.waiting.position(&request.name).is_some()
@@ -338,7 +344,7 @@ impl Execution {
         self.history.add_pending(&pending);
         let at = state.waiting.0.len();
         state.waiting.0.push(pending);
-        self.attach(state, asked);
+        self.attach(cx, state, asked);
         self.starter.start(cx, (state, at), &mut self.history, &mut self.host);
         self.sync(cx, state);
     }

@@ -38,6 +38,8 @@ pub(super) struct History {
     pub(super) resumed_at: i64,
     /// True if no operation has an entry since the last retry or fork.
     pub(super) is_repaired: bool,
+    /// The entry of that retry or fork, or 0.
+    pub(super) repaired_at: u64,
     /// When an earlier execution last began an operation.
     pub(super) acted_at: i64,
     pub(super) checkpoints: Checkpoints,
@@ -104,6 +106,9 @@ impl History {
         self.len += 1;
         if matches!(entry.event, Event::Started | Event::Retried | Event::Forked) {
             self.resumed_at = entry.at.saturating_sub(entry.delay_ms);
+        }
+        if matches!(entry.event, Event::Retried | Event::Forked) {
+            self.repaired_at = number;
         }
         self.is_repaired = matches!(entry.event, Event::Retried | Event::Forked)
             || self.is_repaired && entry.kind.is_none();

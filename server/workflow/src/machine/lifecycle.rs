@@ -113,7 +113,7 @@ pub(super) fn warn_parents_of_result(cx: &mut Context<'_>, state: &RunState, tex
     warn_parents(cx, state, "FIELD_NOT_STORED", text);
 }
 
-fn warn_parents(cx: &mut Context<'_>, state: &RunState, reason: &str, text: String) {
+pub(super) fn warn_parents(cx: &mut Context<'_>, state: &RunState, reason: &str, text: String) {
     let message = Message::Warning(reason.into(), shortened(text, NOTICE_BYTES_MAX));
     for parent in &state.parents {
         cx.notify(&parent.actor, &message);

@@ -33,6 +33,16 @@ pub(super) fn check(
         let recorded = (name.clone(), label(known.kind, name, &known.target));
         return Err(explain(history, code_changed(recorded, describe(request))));
     }
+    let uses_permit =
+        || state.permit_tickets.contains_key(name) || state.waiting.position(name).is_some();
+    if kind == Kind::Limit && known.target != target && uses_permit() {
+        let text = format!(
+            "the limit {name:?} has the key {:?}, but a replay has requested {target:?}. The run keeps the old key, so it \
+             does not count towards the new limit. To acquire that too, give this `limit` a new name",
+            known.target
+        );
+        warn(cx, state, "PERMIT_MISSING", text);
+    }
     // A deploy may add the arguments or remove them.
     let arguments = request::arguments(request);
     if !known.arguments.is_empty() && !arguments.is_empty() && known.arguments != arguments {

@@ -57,8 +57,8 @@ impl Operations {
         self.0.iter().position(|it| it.name == name)
     }
 
-    pub(crate) fn next_due(&self, includes_calls: bool) -> Option<i64> {
-        let due = |it: &Pending| it.due_at.or(call_deadline(it).filter(|_| includes_calls));
+    pub(crate) fn next_due(&self, includes_deadlines: bool) -> Option<i64> {
+        let due = |it: &Pending| it.due_at.or(deadline(it).filter(|_| includes_deadlines));
         self.iter().filter(|it| !it.has_signal).filter_map(due).min()
     }
 
@@ -235,7 +235,7 @@ impl Operations {
 
     /// Ends the waits that were due by this time, earliest first. Returns true if there were any.
     pub(crate) fn on_due(&mut self, cx: &mut Context<'_>, time: i64) -> bool {
-        let due_at = |it: &Pending| it.due_at.or(call_deadline(it));
+        let due_at = |it: &Pending| it.due_at.or(deadline(it));
         let mut has_changed = false;
         while let Some(due) = self.next_due(true).filter(|due| *due <= time)
             && let Some(at) = self.0.iter().position(|it| !it.has_signal && due_at(it) == Some(due))
@@ -255,6 +255,8 @@ impl Operations {
                     None => "the call has had no outcome for 30 days; it may still be applied",
                 };
                 self.on_outcome(cx, at, Err(Failure::new(ErrorKind::OutcomeUnknown, text)));
+            } else if pending.state == Phase::Queued && pending.due_at.is_none() {
+                give_up_permit(cx, pending);
             } else if pending.peer.is_some() {
                 pending.due_at = None;
                 ask_peer(cx, pending);
@@ -295,6 +297,9 @@ impl Operations {
         };
         match reply {
             Ok(value) => self.end(cx, at, Outcome::Value(value)),
+            Err(_) if pending.is_compensation() && pending.state == Phase::Queued => {
+                give_up_permit(cx, &mut self.0[at]);
+            }
             Err(error) if pending.is_compensation() => {
                 let policy = RetryPolicy { attempts_max: u32::MAX, ..RetryPolicy::default() };
                 let pause_ms = policy.pause_after(pending.attempts).unwrap_or(policy.pause_max_ms);
@@ -355,8 +360,11 @@ pub(super) fn ask_peer(cx: &mut Context<'_>, pending: &Pending) {
     }
 }
 
-/// Returns when a call stops waiting for its outcome. The outcome never arrives if a purge has discarded the call.
-fn call_deadline(pending: &Pending) -> Option<i64> {
+/// Returns when an undo stops waiting for its permit, or a call for its outcome, which a purge may have discarded.
+fn deadline(pending: &Pending) -> Option<i64> {
+    if pending.state == Phase::Queued {
+        return pending.permit_deadline;
+    }
     let waits = pending.kind == Kind::Call && pending.state == Phase::Waiting;
     (waits && !pending.is_compensation())
         .then(|| pending.since.saturating_add_unsigned(limits::RUN_CALL_WAIT_MAX_MS))
@@ -366,6 +374,14 @@ fn cancel_child(cx: &mut Context<'_>, pending: &Pending) {
     if let Some(child) = &pending.peer {
         cx.send(child.clone(), &Message::CancelChild(pending.ticket.clone()));
     }
+}
+
+/// Lets a queued undo run without its permit.
+fn give_up_permit(cx: &mut Context<'_>, undo: &mut Pending) {
+    release_permit(cx, undo);
+    undo.state = Phase::Ready;
+    undo.due_at = None;
+    undo.permit_deadline = Some(0);
 }
 
 /// Returns a step's permit. A request that is still queued stays at the limiter, and its permit is declined later.

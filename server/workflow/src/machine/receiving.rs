@@ -3,7 +3,7 @@
 use callboard_types::{CallError, ErrorKind, limits};
 
 use super::{
-    lag,
+    inherited_limits, lag,
     lifecycle::{check_input, end_due_waits, on_timer, reply_to_parent, wake, warn},
     operations::Outcome,
     permits,
@@ -38,6 +38,9 @@ pub(super) fn on_message(
             }
         }
         Message::Delayed(ticket, delay_ms) => lag::on_delayed_child(cx, state, &ticket, delay_ms),
+        Message::Warning(reason, text) if reason == inherited_limits::REASON => {
+            inherited_limits::report(cx, state, text);
+        }
         Message::Warning(reason, text) => warn(cx, state, &reason, text),
         Message::Grant(permit) => on_grant(cx, state, permit),
         Message::StartChild(parent, input) => {
@@ -73,6 +76,7 @@ fn on_grant(cx: &mut Context<'_>, state: &mut RunState, permit: Waiter) {
         return;
     };
     let pending = &mut state.waiting.0[at];
+    pending.permit_deadline = None;
     if permits::must_forfeit(cx, pending) {
         permits::forfeit(cx, pending);
     } else if pending.kind == Kind::Limit {

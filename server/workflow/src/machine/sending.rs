@@ -10,6 +10,7 @@ use callboard_types::{
 
 use super::{
     history::History,
+    inherited_limits,
     limiter::LIMITER_PREFIX,
     operations::{Outcome, ask_peer},
     returned_permits::ReturnedPermit,
@@ -111,6 +112,10 @@ pub(super) fn send(
 ) {
     let ticket = new_ticket(state, at);
     let seed = new_seed(state, at, history);
+    let mut metadata: Metadata = call.metadata.clone().into_iter().collect();
+    if state.waiting.0[at].kind == Kind::Child {
+        inherited_limits::pass_on(cx, state, &mut metadata);
+    }
     let pending = &mut state.waiting.0[at];
     pending.ticket.clone_from(&ticket);
     pending.attempts += 1;
@@ -135,7 +140,6 @@ pub(super) fn send(
         state.waiting.on_reply(cx, &ticket, Err(Failure::from(error)));
         return;
     }
-    let mut metadata: Metadata = call.metadata.clone().into_iter().collect();
     metadata.remove(PRINCIPAL_ENTRY);
     if pending.kind == Kind::Child
         || matches!(call.action.as_str(), START | START_NEW | SIGNAL_WITH_START)

@@ -15,6 +15,7 @@ use super::{
     reports::{self, fail_interrupted},
     sending,
     unclaimed::Unclaimed,
+    undo_limits,
     updates::store_checkpoint,
 };
 use crate::{
@@ -97,12 +98,17 @@ impl Starter {
                 return state.waiting.end(cx, at, Outcome::Uncertain(error));
             }
             Request::Step(StepOperation { limit: Some(limit), .. }) | Request::Permit(limit)
-                if pending.peer.is_none() =>
+                if pending.peer.is_none() && !pending.is_compensation() =>
             {
                 return sending::request_permit(cx, state, at, limit);
             }
             Request::Step(step) => {
-                count_attempt(cx, pending, step, host.number);
+                if let Some(limit) = step.limit.as_ref().filter(|_| pending.peer.is_none())
+                    && undo_limits::request_permit(cx, state, at, limit)
+                {
+                    return;
+                }
+                count_attempt(cx, &mut state.waiting.0[at], step, host.number);
                 cx.changes.must_save |= state.crashes > 0 || has_wait(state);
                 if take_over(cx, (state, at), step, &mut self.unclaimed) {
                     return;
