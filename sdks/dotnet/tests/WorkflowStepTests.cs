@@ -1,3 +1,4 @@
+using System.Collections.Concurrent;
 using System.Net;
 using System.Net.Sockets;
 using System.Text.Json.Serialization;
@@ -12,7 +13,7 @@ internal static class WorkflowStepTests
         await using var node = await StartAsync(async (wf, _) =>
         {
             List<int> items = [1];
-            await wf.StepWithAsync("add", new { items }, async (it, _) => it.items.Add(2));
+            await wf.StepWithAsync("add", new { items }, async (it, _) => it.items.Remove(1));
             return await wf.StepWithAsync("read", new Login { Key = "key" }, async (it, _) => it.Key) + items.Count;
         });
         Equal("key1", await Run(node).ResultAsync());
@@ -24,6 +25,78 @@ internal static class WorkflowStepTests
         await using var node = await StartAsync((wf, _) => wf.StepWithAsync("renew", new Login { Key = "old" }, async (it, _) => it.Key = "new"));
         await Run(node).ResultAsync();
         Contains("ARGUMENTS_CHANGED", await WarningsAsync(node));
+    }
+
+    public static async Task AStepWithoutAResultWarnsIfItChangesItsCopyOrAVariable()
+    {
+        Contains("has changed its copy", await WarningsOfAsync(wf => wf.StepWithAsync("add", new List<int>(), async (it, _) => it.Add(2))));
+        Contains("The variable items", await WarningsOfAsync(wf =>
+        {
+            List<int> items = [];
+            return wf.StepWithAsync("add", 2, async (it, _) => items.Add(it));
+        }));
+    }
+
+    public static async Task AChangeToAConcurrentCollectionOrAStreamWarns()
+    {
+        Contains("The variable bag", await WarningsOfAsync(wf =>
+        {
+            ConcurrentBag<int> bag = [];
+            return wf.StepAsync("add", async _ => bag.Add(1));
+        }));
+        Contains("The variable bytes", await WarningsOfAsync(async wf =>
+        {
+            using var bytes = new MemoryStream();
+            await wf.StepAsync("write", async _ => bytes.WriteByte(1));
+        }));
+    }
+
+    public static async Task OnlyAStepsOwnChangeWarnsWhileOtherBranchesRun()
+    {
+        foreach (var stepChanges in new[] { true, false })
+        {
+            var (started, mailed) = (new TaskCompletionSource(), new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously));
+            var warnings = await WarningsOfAsync(async wf =>
+            {
+                var order = new Login();
+                var pay = wf.StepAsync("pay", async _ =>
+                {
+                    started.TrySetResult();
+                    await mailed.Task;
+                    order.Key = stepChanges ? "paid" : order.Key;
+                });
+                await wf.StepAsync("mail", _ => started.Task);
+                order.Key = "mailed";
+                await wf.StepAsync("continue", async _ => mailed.TrySetResult());
+                await pay;
+            });
+            Equal(stepChanges, warnings.Contains("The variable order has changed during the step pay"));
+        }
+    }
+
+    public static async Task AnExcludedMemberOfAResultWarnsIfItHasAValue()
+    {
+        Contains("Login.Key", await WarningsOfAsync(wf => wf.StepAsync("read", async _ => new Login { Key = "key" })));
+        Equal("", await WarningsOfAsync(wf => wf.StepAsync("read", async _ => new Login())));
+    }
+
+    public static async Task AnAbsentResultWarnsOnlyIfADeployHasAddedIt()
+    {
+        foreach (var hadResult in new[] { true, false })
+        {
+            var isDeployed = false;
+            await using var node = await StartAsync(async (wf, _) =>
+            {
+                await (hadResult || isDeployed ? wf.StepAsync<string?>("pay", async _ => null) : wf.StepAsync("pay", _ => Task.CompletedTask));
+                await wf.SleepAsync("wait", Day);
+                return "";
+            });
+            await node.SettleAsync();
+            isDeployed = true;
+            await node.AdvanceAsync(Day);
+            await Run(node).ResultAsync();
+            Equal(!hadResult, (await WarningsAsync(node)).Contains("A step that returns String has no stored result"));
+        }
     }
 
     public static async Task AnUndoThatReadsTheVariableOfAForLoopWarns()
@@ -156,6 +229,17 @@ internal static class WorkflowStepTests
         Equal(lostFields is [] ? "" : "ERROR_NOT_RESTORED", string.Concat(warnings.Select(it => it.Reason)));
         Array.ForEach(lostFields, name => Contains($"ApiException.{name}", warnings[0].Message));
         return (T)caught!.InnerException!;
+    }
+
+    private static async Task<string> WarningsOfAsync(Func<WorkflowContext, Task> function)
+    {
+        await using var node = await StartAsync(async (wf, input) =>
+        {
+            await function(wf);
+            return input;
+        });
+        await Run(node).ResultAsync();
+        return await WarningsAsync(node);
     }
 
     private sealed class Login

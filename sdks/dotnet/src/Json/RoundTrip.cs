@@ -21,6 +21,7 @@ internal sealed class RoundTrip(bool isState)
     private static readonly string[] HashOrdered = ["ImmutableHashSet`1", "ImmutableDictionary`2", "ConcurrentDictionary`2"];
     private static readonly string[] CollectionMembers = ["Count", "Length", "Capacity", "Comparer", "Keys", "Values", "IsReadOnly"];
     private static readonly ConcurrentDictionary<Type, (string Step, FieldInfo Field, bool IsData)[]> Fields = new();
+    private static readonly ConcurrentDictionary<Type, (string Name, FieldInfo Field)[]> Excluded = new();
 
     private readonly List<object> _path = [];
 
@@ -63,6 +64,7 @@ internal sealed class RoundTrip(bool isState)
                 throw Loss($"is a {type.Name}, but would be read back as {copy.GetType().Name}. Add [JsonDerivedType] to the base type");
             case JsonTypeInfoKind.Object:
                 CompareFields(value, copy);
+                CompareExcluded(value, copy);
                 break;
             case var _ when value is IEnumerable items:
                 CompareBehavior(value, copy);
@@ -78,6 +80,19 @@ internal sealed class RoundTrip(bool isState)
             if (isData || !onlyData)
             {
                 Compare(step, field.GetValue(value), field.DeclaringType!.IsInstanceOfType(copy) ? field.GetValue(copy) : null);
+            }
+        }
+    }
+
+    /// <summary>A private member is usually a cache or a service, which the class restores itself.</summary>
+    private void CompareExcluded(object value, object copy)
+    {
+        foreach (var (name, field) in Excluded.GetOrAdd(value.GetType(), type => [.. ExcludedFieldsOf(type)]))
+        {
+            var (own, copied) = (field.GetValue(value), field.GetValue(copy));
+            if (own is string or ValueType ? !own.Equals(copied) : own is not null && copied is null)
+            {
+                LostBehavior = $"the member {value.GetType().Name}.{name}, whose value is lost because of [JsonIgnore]. Return a type that stores it";
             }
         }
     }
@@ -183,6 +198,13 @@ internal sealed class RoundTrip(bool isState)
             }
         }
     }
+
+    private static IEnumerable<(string, FieldInfo)> ExcludedFieldsOf(Type type) =>
+        from field in Ownership.FieldsOf(type)
+        let name = field.Name.TrimStart('<').Split('>')[0]
+        let member = (MemberInfo?)field.DeclaringType!.GetProperty(name, Declared) ?? field
+        where DeclaredDefaults.IgnoreCondition(member) is JsonIgnoreCondition.Always && (field.IsPublic || member is PropertyInfo { GetMethod.IsPublic: true })
+        select (name, field);
 
     private static bool IsBuiltInCollection(Type type) =>
         type.IsAssignableTo(typeof(IEnumerable)) && (type.Name.StartsWith('<') || type.Namespace?.Split('.')[0] == "System");

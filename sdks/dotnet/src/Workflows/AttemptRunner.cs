@@ -30,7 +30,7 @@ internal sealed class AttemptRunner(Execution execution, Callbacks callbacks, Ac
             OnHeartbeat = execution.Requests.IsExtended ? Heartbeat : null,
             OnRenamedField = field => execution.Requests.Guard.OnRenamedField($"checkpoint of the step {name}", field),
         };
-        var report = Task.Run(() => ReportAsync(it => WatchVariablesAsync(body, it, requested), attempt));
+        var report = Task.Run(() => ReportAsync(it => execution.Requests.Variables.RunAsync(name, requested, () => body(it)), attempt));
         await Execution.ObserveAsync(report.WaitAsync(WatchDelay));
         if (!report.IsCompleted && WatchAsync(abort.Token) is var watch && await Task.WhenAny(report, watch) == watch)
         {
@@ -91,29 +91,6 @@ internal sealed class AttemptRunner(Execution execution, Callbacks callbacks, Ac
             (checkpoint, _unsent) = (_unsent, null);
         }
         return callbacks.NotifyAsync("attempt", new { Name = name, order.Number, Checkpoint = checkpoint });
-    }
-
-    /// <summary>Lambdas share their variables with the function, so a change is the step's only if no branch has run.</summary>
-    private async Task<T> WatchVariablesAsync<T>(Func<StepAttempt, Task<T>> body, StepAttempt attempt, CapturedValues requested)
-    {
-        var period = execution.Requests.Scheduler.QuietPeriod;
-        var before = requested.ReadAgain();
-        if (requested.FindReplaced(before) is { } stale)
-        {
-            execution.Requests.Guard.OnStaleVariable(name, stale);
-        }
-        try
-        {
-            return await body(attempt);
-        }
-        finally
-        {
-            var changed = before.FindChanged(before.ReadAgain());
-            if (changed is not null && period is not null && period == execution.Requests.Scheduler.QuietPeriod)
-            {
-                execution.Requests.Guard.OnChangedVariable(name, changed);
-            }
-        }
     }
 
     private async Task<object> ReportAsync<T>(Func<StepAttempt, Task<T>> body, StepAttempt attempt)

@@ -1,7 +1,7 @@
 namespace Callboard;
 
 /// <summary>Runs the code of one execution on one thread at a time, and hands over an outcome only when all branches wait.</summary>
-internal sealed class BranchScheduler(ReplayGuard guard, BranchMonitor monitor, Action onSettled) : TaskScheduler
+internal sealed class BranchScheduler(ReplayGuard guard, BranchMonitor monitor, VariableWatcher variables, Action onSettled) : TaskScheduler
 {
     private static readonly TimeSpan BlockingCheckInterval = TimeSpan.FromSeconds(5);
 
@@ -11,7 +11,6 @@ internal sealed class BranchScheduler(ReplayGuard guard, BranchMonitor monitor, 
     private readonly Queue<Task> _runnable = new();
     private readonly Dictionary<long, Func<Task>> _outcomes = [];
     private long _nextSequence;
-    private long _tasksTaken;
     private bool _isPumping;
     private volatile RunningTask? _active;
 
@@ -21,18 +20,6 @@ internal sealed class BranchScheduler(ReplayGuard guard, BranchMonitor monitor, 
     public bool IsCurrent => _running == this;
 
     public override int MaximumConcurrencyLevel => 1;
-
-    /// <summary>A number that stays the same while no branch runs. It is null while one does.</summary>
-    public long? QuietPeriod
-    {
-        get
-        {
-            lock (_runnable)
-            {
-                return _active is null && _runnable.Count == 0 ? _tasksTaken : null;
-            }
-        }
-    }
 
     private ReplayGuard Guard => guard;
 
@@ -94,9 +81,22 @@ internal sealed class BranchScheduler(ReplayGuard guard, BranchMonitor monitor, 
                 await outcome!().ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
                 continue;
             }
+            variables.OnBranchRunning();
             _running = this;
             monitor.Execute(task, TryExecuteTask);
             (_running, _active) = (null, null);
+            if (!HasRunnable())
+            {
+                variables.OnBranchesWaiting();
+            }
+        }
+    }
+
+    private bool HasRunnable()
+    {
+        lock (_runnable)
+        {
+            return _runnable.Count > 0;
         }
     }
 
@@ -107,7 +107,6 @@ internal sealed class BranchScheduler(ReplayGuard guard, BranchMonitor monitor, 
             outcome = null;
             _isPumping = _runnable.TryDequeue(out task) || _outcomes.Remove(_nextSequence, out outcome);
             _nextSequence += outcome is null ? 0 : 1;
-            _tasksTaken += task is null ? 0 : 1;
             _active = task is null ? null : new(task, Thread.CurrentThread);
             return _isPumping;
         }

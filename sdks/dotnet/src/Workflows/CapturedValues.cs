@@ -8,6 +8,9 @@ namespace Callboard;
 /// <summary>The variables that the lambda of a step uses, as they were at one moment.</summary>
 internal sealed class CapturedValues
 {
+    /// <summary>What each variable adds to <see cref="Size"/> beside its content.</summary>
+    private const int VariableSize = 64;
+
     private readonly Delegate _lambda;
     private readonly Ownership _ownership;
     private readonly List<Variable> _variables = [];
@@ -22,6 +25,9 @@ internal sealed class CapturedValues
             _variables.Add(new(name, value is null, SurfaceOf(value), new ValueText(ownership, _shape).Of(value)));
         }
     }
+
+    /// <summary>A measure of the work to read the variables again.</summary>
+    public int Size => _variables.Sum(it => VariableSize + it.Content.Length);
 
     /// <summary>Returns the value for the request's field "captured". A deploy that adds a variable or a field changes only its shape.</summary>
     public string? Describe() => _variables.All(it => it.Content is "")

@@ -82,6 +82,9 @@ internal sealed class ReplayGuard(RequestChannel requests, Action<string, Except
     public void OnChangedArgument(string step) => Warn(ArgumentsChanged, () =>
         $"The argument of the step {step} cannot be copied, and has changed while the step ran. A replay skips the step, so return the new value instead.");
 
+    public void OnChangedCopy(string step) => Warn(ArgumentsChanged, () =>
+        $"The step {step} has changed its copy of the argument, which the function does not see. Return the new value instead.");
+
     public void OnChangedVariable(string step, string variable) => Warn(ArgumentsChanged, () =>
         $"The variable {variable} has changed during the step {step}. A replay skips the step, so return the new value instead.");
 
@@ -124,6 +127,11 @@ internal sealed class ReplayGuard(RequestChannel requests, Action<string, Except
     /// <summary>The node compares these notices with those of the first execution, so it needs one for each field.</summary>
     public void OnIgnoredField(string subject, string field) => Warn(FieldIgnored, key: $"{subject}/{field}", message: () =>
         $"The {subject} has the field {field}, which its type no longer reads. If you have renamed or removed the field, read the old name too.");
+
+    /// <summary>Like an ignored field, this becomes a warning only if the first execution has not reported it.</summary>
+    public void OnAbsentResult(Type type) => Warn(FieldIgnored, key: $"{type}", message: () =>
+        $"A step that returns {type.Name} has no stored result, so the function has received null. "
+        + "If a deploy has given the step its result, guard that change with PatchedAsync.");
 
     public void OnUnstableDefault(string subject, string field) => Warn(UnstableDefault, () =>
         $"The {subject} lacks the field {field}, whose default has another value in each replay. Let the caller send the field, or generate the value in a step.");

@@ -43,7 +43,8 @@ internal sealed class RequestChannel
         (_callbacks, _log, Guard) = (callbacks, log, new(this, log));
         Signals = new(this, Guard);
         Branches = new(Guard);
-        Scheduler = new(Guard, Branches, () =>
+        Variables = new(Guard);
+        Scheduler = new(Guard, Branches, Variables, () =>
         {
             Signals.Review();
             Branches.Review();
@@ -53,6 +54,7 @@ internal sealed class RequestChannel
 
     public BranchScheduler Scheduler { get; }
     public BranchMonitor Branches { get; }
+    public VariableWatcher Variables { get; }
     public ReplayGuard Guard { get; }
     public SignalWaits Signals { get; }
 

@@ -11,13 +11,26 @@ internal static class StepArguments
     private const int ObjectsMax = 100_000;
     private const BindingFlags OwnMembers = BindingFlags.Instance | BindingFlags.Public | BindingFlags.NonPublic | BindingFlags.DeclaredOnly;
 
-    /// <summary>Gives each attempt a copy if JSON keeps the argument exactly. Otherwise it passes the original, and reports a change.</summary>
-    public static Func<StepAttempt, Task<T>> Bind<TArgument, T>(TArgument argument, Func<TArgument, StepAttempt, Task<T>> body, Action onChange)
+    /// <summary>
+    /// Gives each attempt a copy if JSON keeps the argument exactly, and otherwise the original. It reports a change of the original,
+    /// and a change of the copy if the step has no result that could carry it.
+    /// </summary>
+    public static Func<StepAttempt, Task<T>> Bind<TArgument, T>(
+        TArgument argument, Func<TArgument, StepAttempt, Task<T>> body, Action onChange, Action? onChangedCopy)
     {
         var content = Content(argument);
         if (ExactJson(argument, content) is { } json)
         {
-            return attempt => body(JsonCodec.Read<TArgument>(json, "argument"), attempt);
+            return async attempt =>
+            {
+                var copy = JsonCodec.Read<TArgument>(json, "argument");
+                var result = await body(copy, attempt);
+                if (onChangedCopy is not null && !content.SequenceEqual(Content(copy)))
+                {
+                    onChangedCopy();
+                }
+                return result;
+            };
         }
         return async attempt =>
         {

@@ -50,6 +50,8 @@ internal sealed class ValueText(Ownership ownership, ISet<string> shape)
             DateTimeOffset time => time.UtcTicks,
             string or Enum or decimal or Guid or DateOnly or TimeOnly or TimeSpan => value,
             StringBuilder text when ownership.IsOwn(text) => text.Length,
+            MemoryStream { CanWrite: true } bytes when ownership.IsOwn(bytes) => bytes.Length,
+            ICollection items when items.GetType().Namespace is "System.Collections.Concurrent" && ownership.IsOwn(items) => items.Count,
             _ => value?.GetType().IsPrimitive is true ? value : null,
         };
         if (scalar is not null)

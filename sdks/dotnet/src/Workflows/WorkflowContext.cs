@@ -60,13 +60,13 @@ public sealed class WorkflowContext
     /// <summary>Runs a step with an argument. The journal keeps its fingerprint, and a replay with another argument blocks the run.</summary>
     public Task<T> StepWithAsync<TArgument, T>(
         string name, TArgument argument, Func<TArgument, StepAttempt, Task<T>> body, Func<Maybe<T>, StepAttempt, Task>? undo = null, StepOptions? options = null) =>
-        RunStepAsync(name, _execution.Requests.IsExtended ? StepValues.Digest(argument) : default, body,
-            StepArguments.Bind(argument, body, () => _execution.Requests.Guard.OnChangedArgument(Prefix + name)), undo, options);
+        RunStepAsync(name, Digest(argument), body, Bind(name, argument, body, hasResult: true), undo, options);
 
     /// <summary>Runs a step that has an argument, but no result.</summary>
     public Task StepWithAsync<TArgument>(
         string name, TArgument argument, Func<TArgument, StepAttempt, Task> body, Func<StepAttempt, Task>? undo = null, StepOptions? options = null) =>
-        StepWithAsync<TArgument, object?>(name, argument, (it, attempt) => NoResult(body(it, attempt)), IgnoringResult(name, undo), options);
+        RunStepAsync(name, Digest(argument), body, Bind(name, argument, (it, attempt) => NoResult(body(it, attempt)), hasResult: false),
+            IgnoringResult(name, undo), options);
 
     /// <summary>Runs a step that has no result.</summary>
     public Task StepAsync(string name, Func<StepAttempt, Task> body, Func<StepAttempt, Task>? undo = null, StepOptions? options = null) =>
@@ -198,6 +198,10 @@ public sealed class WorkflowContext
             guard.OnUnreadableValue(kind switch { "call" => $"reply of the call {name}", "child" => $"result of the child {name}", _ => $"signal {name}" });
             throw;
         }
+        if (kind == "step" && value is null && typeof(T) != typeof(object))
+        {
+            guard.OnAbsentResult(Nullable.GetUnderlyingType(typeof(T)) ?? typeof(T));
+        }
         // After a rollback, old code would lose a new field of a step's result when it passes the result on.
         if (kind != "signal" && RenamedFields.Find(stored, typeof(T), kind == "step" ? Lacking.Nothing : Lacking.RequiredField).FirstOrDefault() is { } field)
         {
@@ -209,6 +213,14 @@ public sealed class WorkflowContext
             guard.OnIgnoredField("result of a call or a child", ignored);
         }
         return value;
+    }
+
+    private JsonElement Digest(object? argument) => _execution.Requests.IsExtended ? StepValues.Digest(argument) : default;
+
+    private Func<StepAttempt, Task<T>> Bind<TArgument, T>(string name, TArgument argument, Func<TArgument, StepAttempt, Task<T>> body, bool hasResult)
+    {
+        var guard = _execution.Requests.Guard;
+        return StepArguments.Bind(argument, body, () => guard.OnChangedArgument(Prefix + name), hasResult ? null : () => guard.OnChangedCopy(Prefix + name));
     }
 
     private static async Task<object?> NoResult(Task body)
