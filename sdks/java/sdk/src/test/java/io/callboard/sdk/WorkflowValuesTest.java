@@ -23,7 +23,9 @@ import java.util.Set;
 import java.util.TreeMap;
 import java.util.UUID;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.function.Function;
 import java.util.stream.Collectors;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.AfterEach;
@@ -271,6 +273,52 @@ class WorkflowValuesTest {
     run.result();
     String warnings = run.status().warnings().toString();
     assertTrue(warnings.contains("an object that the step \"turn\" captures has changed"), warnings);
+  }
+
+  @Test
+  void onlyAStepsOwnChangeOfABeanWarnsWhileOtherBranchesRun() {
+    Map<String, CountDownLatch> latches = new ConcurrentHashMap<>();
+    Function<String, CountDownLatch> latch = name -> latches.computeIfAbsent(name, _ -> new CountDownLatch(1));
+    start((wf, kind) -> {
+      Cursor own = new Cursor();
+      var slow = wf.async(() -> wf.step("slow", Integer.class, step -> {
+        latch.apply(kind + " started").countDown();
+        latch.apply(kind + " continued").await();
+        return kind.equals("step") ? own.page++ : own.seen;
+      }));
+      wf.step("quick", step -> latch.apply(kind + " started").await());
+      own.page++;
+      wf.step("continue", step -> latch.apply(kind + " continued").countDown());
+      return slow.join().toString();
+    });
+    for (String kind : List.of("step", "function")) {
+      var run = node.client().workflow(ORDER, kind);
+      run.run(kind);
+      assertEquals(kind.equals("step"), run.status().warnings().toString().contains("has changed during the step"), kind);
+    }
+  }
+
+  @Test
+  void anAbsentResultWarnsOnlyIfADeployHasAddedIt() {
+    AtomicBoolean isDeployed = new AtomicBoolean();
+    start((wf, kind) -> {
+      if (kind.equals("kept") || isDeployed.get()) {
+        wf.step("pay", String.class, step -> null);
+      } else {
+        wf.step("pay", step -> {});
+      }
+      wf.sleep("wait", Duration.ofDays(1));
+      return "";
+    });
+    var runs = Stream.of("kept", "added").collect(Collectors.toMap(kind -> kind, kind -> node.client().workflow(ORDER, kind)));
+    runs.forEach((kind, run) -> run.start(kind));
+    node.settle();
+    isDeployed.set(true);
+    node.advance(Duration.ofDays(2));
+    runs.forEach((kind, run) -> {
+      run.result();
+      assertEquals(kind.equals("added"), run.status().warnings().toString().contains("returns String has no stored result"), kind);
+    });
   }
 
   static final class Cursor {

@@ -82,6 +82,7 @@ final class BranchScheduler {
 
   final ReentrantLock lock = new ReentrantLock();
   final BranchMonitor monitor;
+  final QuietWatches watches = new QuietWatches();
   private final Condition unwound = lock.newCondition();
   private final Map<Thread, Participant> participants = new HashMap<>();
   /** The threads to wake, which precede the outcomes. */
@@ -212,11 +213,15 @@ final class BranchScheduler {
   /** Wakes the next thread as soon as all others wait. */
   void dispatch() {
     while (!closed && hasBacklog() && monitor.allowsNext()) {
+      watches.onBranchRunning();
       if (ready.isEmpty()) {
         outcomes.remove().run();
       } else {
         resume(ready.remove());
       }
+    }
+    if (!closed && !watches.isEmpty() && quietPeriod() >= 0) {
+      watches.onBranchesWaiting();
     }
   }
 
@@ -247,6 +252,7 @@ final class BranchScheduler {
     if (!closed || unwinding || !neededBodies.isEmpty()) {
       return;
     }
+    watches.onBranchRunning();
     unwinding = true;
     unwound.signalAll();
     participants.forEach((thread, participant) -> {

@@ -110,6 +110,12 @@ final class ReplayNotices {
     send(FIELD_IGNORED, describeRenamed(subject, field), false);
   }
 
+  /** Like an ignored field, this becomes a warning only if the first execution has not reported it. */
+  void resultAbsent(String type) {
+    String finding = "a step that returns " + type + " has no stored result, so the function has received null";
+    send(FIELD_IGNORED, finding + "; if a deploy has given the step its result, guard that change with patched", false);
+  }
+
   private static String describeRenamed(String subject, String field) {
     String finding = subject + " has the field \"" + field + "\", which its type no longer reads";
     return finding + "; if you have renamed or removed the field, read the old name too, for example with @JsonAlias";

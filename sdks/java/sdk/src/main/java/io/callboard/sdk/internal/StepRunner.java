@@ -60,14 +60,20 @@ record StepRunner<T>(WorkflowExecution execution, String name, Codec<T> codec, W
         scheduler.locked(() -> execution.requests.notices.capturedStale(name));
       }
       CapturedObjects captured = new CapturedObjects(body);
+      QuietWatches.Watch watch = new QuietWatches.Watch(body, recorded -> {
+        if (recorded.hasChanged(execution.function, true)) {
+          execution.requests.notices.capturedChanged(name);
+        }
+      });
+      scheduler.locked(() -> scheduler.watches.add(watch, period >= 0 && period == scheduler.quietPeriod() ? captured : null));
       try {
         T value = body.run(context);
         writers.close();
         return value;
       } finally {
         writers.abandon();
-        boolean wasQuiet = period >= 0 && period == scheduler.compute(scheduler::quietPeriod);
-        if (captured.hasChanged(execution.function, wasQuiet)) {
+        scheduler.locked(() -> scheduler.watches.remove(watch));
+        if (captured.hasChanged(execution.function, false)) {
           scheduler.locked(() -> execution.requests.notices.capturedChanged(name));
         }
       }

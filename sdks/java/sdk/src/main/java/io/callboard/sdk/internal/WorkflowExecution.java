@@ -27,6 +27,7 @@ import java.util.Collections;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.Set;
 import java.util.WeakHashMap;
 import java.util.concurrent.Callable;
@@ -196,7 +197,12 @@ public final class WorkflowExecution {
     request.getStepBuilder().setSendsUpdates(requests.hasUpdates());
     StepRunner<T> runner = new StepRunner<>(this, request.getName(), codec, body, new StaleObjects(body));
     Payload result = request(request, (step, attempt) -> new RunningAttempt(this, owner.registry, step, attempt).start(runner::run)).getValue();
-    return restore(request, codec, result);
+    T value = restore(request, codec, result);
+    if (value == null) {
+      Optional<String> type = codec instanceof JsonCodec<T> json ? json.className() : Optional.of(codec.typeName());
+      type.ifPresent(name -> requests.scheduler.locked(() -> requests.notices.resultAbsent(name)));
+    }
+    return value;
   }
 
   /** Decodes the value of a step, a call, a child or a signal, and reports a type that no longer fits it. */

@@ -21,6 +21,7 @@ import java.io.UncheckedIOException;
 import java.util.Collection;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.Set;
 import java.util.TreeMap;
 import java.util.function.Consumer;
@@ -212,6 +213,15 @@ public final class JsonCodec<T> implements Codec<T> {
    */
   public T decodeArgument(Payload payload) {
     return decode(payload, arguments);
+  }
+
+  /**
+   * Names the type for a message.
+   *
+   * @return the name, or nothing for {@link Void}
+   */
+  public Optional<String> className() {
+    return nothing ? Optional.empty() : Optional.of(type.getRawClass().getSimpleName());
   }
 
   /**
