@@ -75,13 +75,13 @@ defmodule Callboard.BranchCancelTest do
 
     defp clean(wf) do
       signal!(shielded(wf), :unlocked)
-      step!(shielded(wf), :unlock, fn -> notify(:unlocked) end)
+      step!(shielded(wf), :unlock, fn -> to_string(notify(:unlocked)) end)
     end
 
     defp locked(wf, fun) do
       fun.()
     after
-      step!(shielded(wf), :unlock, fn -> notify(:unlocked) end)
+      step!(shielded(wf), :unlock, fn -> to_string(notify(:unlocked)) end)
     end
 
     defp cancel(wf, fun) do

@@ -26,6 +26,14 @@ defmodule Callboard.StoredValueTest do
     def run(_wf, "keys"), do: %{done: %{7 => true}}
     def run(_wf, %{"done" => done}), do: done
 
+    def run(wf, "atom key"), do: step!(wf, :check, fn -> [%{fraud: true}] end)
+    def run(wf, "atom"), do: step!(wf, :check, fn -> %{"state" => :done} end)
+    def run(wf, "date"), do: step!(wf, :check, fn -> ~D[2027-01-09] end)
+    def run(wf, "typed date"), do: step!(wf, :check, fn -> ~D[2027-01-09] end, as: :date)
+    def run(wf, "ok"), do: step!(wf, :check, fn -> :ok end)
+    def run(wf, "plain"), do: step!(wf, :check, fn -> %{"fraud" => [false, nil, 1]} end)
+    def run(wf, "atom key in a restart"), do: restart!(wf, %{done: 1})
+
     def run(wf, "refuse"), do: step!(wf, :pay, fn -> refuse() end)
 
     def run(_wf, "fare"), do: struct(Fare)
@@ -225,6 +233,24 @@ defmodule Callboard.StoredValueTest do
 
     assert {:ok, _result} = Run.run({Flow, "keys"}, "keys")
     assert warnings({Flow, "keys"}) == []
+  end
+
+  test "a term that JSON changes causes a warning, unless it has a type" do
+    for {input, text} <- [
+          {"atom key", "atom keys"},
+          {"atom", "an atom"},
+          {"date", "the struct Date"},
+          {"atom key in a restart", "the input of the restart"}
+        ] do
+      assert {:ok, _result} = Run.run({Flow, input}, input)
+      assert [{"FIELD_NOT_STORED", message}] = warnings({Flow, input})
+      assert message =~ text
+    end
+
+    for input <- ["typed date", "ok", "plain"] do
+      assert {:ok, _result} = Run.run({Flow, input}, input)
+      assert warnings({Flow, input}) == []
+    end
   end
 
   # Changes the fields of a module while a run waits, and returns the run's warnings.

@@ -54,7 +54,7 @@ defmodule Callboard.WorkflowTest do
       step!(wf, :same, fn -> is_map(client) and is_map(same) and wf.id end)
       order = %{lines: [%{"id" => System.unique_integer()}]}
       insert = Enum.random([fn -> order end])
-      step!(wf, :other, fn -> insert.() end)
+      step!(wf, :other, fn -> insert.().lines end)
 
       notify({:running, self()})
       signal!(wf, :approved)

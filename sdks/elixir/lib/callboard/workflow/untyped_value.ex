@@ -7,15 +7,19 @@ defmodule Callboard.Workflow.UntypedValue do
 
   @doc "Checks a step's result, or the input of a child or a restart."
   @spec check(Workflow.t(), String.t(), term(), Struct.type() | nil) :: :ok
-  def check(wf, subject, value, type), do: report(wf, "FIELD_NOT_STORED", subject, value, type)
+  def check(wf, subject, value, type) when type in [nil, :any] and value != :ok,
+    do: report(wf, "FIELD_NOT_STORED", subject, loss(value) || changed_term(value))
 
-  @doc "Checks the function's result. The node warns the run's parents."
+  def check(_wf, _subject, _value, _type), do: :ok
+
+  @doc "Checks the function's result. The node warns the run's parents, which may declare a type."
   @spec check_result(Workflow.t(), String.t(), term(), Struct.type() | nil) :: :ok
-  def check_result(wf, workflow, value, type),
-    do: report(wf, "RESULT_NOT_STORED", "the result of the child #{workflow}", value, type)
-
-  defp report(wf, reason, subject, value, type) do
+  def check_result(wf, workflow, value, type) do
     loss = if type in [nil, :any], do: loss(value)
+    report(wf, "RESULT_NOT_STORED", "the result of the child #{workflow}", loss)
+  end
+
+  defp report(wf, reason, subject, loss) do
     if loss, do: Execution.warn(wf, reason, "#{subject} #{loss}")
     :ok
   end
@@ -37,4 +41,21 @@ defmodule Callboard.Workflow.UntypedValue do
   end
 
   defp loss(_value), do: nil
+
+  # A test such as `result[:fraud]` or `result == :done` is then false, and raises nothing.
+  defp changed_term([head | tail]), do: changed_term(head) || changed_term(tail)
+
+  defp changed_term(%module{}),
+    do: "has the struct #{inspect(module)}, which is read as plain JSON; declare its type"
+
+  defp changed_term(map) when is_map(map) do
+    if Enum.any?(map, fn {key, _value} -> is_atom(key) end),
+      do: "has a map whose atom keys are read as strings; use strings, or declare a struct",
+      else: changed_term(Map.values(map))
+  end
+
+  defp changed_term(atom) when is_atom(atom) and atom not in [nil, true, false],
+    do: "has an atom, which is read as a string; use a string, or declare a type"
+
+  defp changed_term(_value), do: nil
 end
