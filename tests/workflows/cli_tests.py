@@ -5,13 +5,15 @@ import os
 import re
 import subprocess
 import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 
 import processes
 from language_hosts import build, host_command
-from processes import CALLBOARD, ROOT, TIMEOUT, Node, eventually, kill_tree
+from processes import CALLBOARD, ROOT, TIMEOUT, Node, eventually, kill_tree, request
 from programs import (
     DAY,
     THROW,
@@ -289,3 +291,25 @@ def test_the_commands_of_the_manual_work(app, tmp_path):
         shell = ["sh", "-ec", script]
         output = subprocess.check_output(shell, env=env, cwd=tmp_path, text=True, timeout=TIMEOUT)
         assert output.endswith(shown)
+
+
+def test_a_list_during_the_first_registration_does_not_advise_an_index(tmp_path):
+    body = json.dumps({"sql": "SELECT _key FROM Script WHERE status = 'running'"}).encode()
+    reasons = set()
+
+    def list_until_registered(node):
+        deadline = time.monotonic() + TIMEOUT
+        while time.monotonic() < deadline:
+            code, reply = request(f"http://{node.address}/v1/default:query", body)
+            if code == 200:
+                return
+            reasons.add(json.loads(reply)["details"][0]["reason"])
+        pytest.fail(f"the query has kept failing with {reasons}")
+
+    with App(tmp_path) as fresh, ThreadPoolExecutor() as pool:
+        node = EphemeralNode()
+        lists = [pool.submit(list_until_registered, node) for _ in range(4)]
+        fresh.use(node)
+        for each in lists:
+            each.result()
+    assert "INDEX_REQUIRED" not in reasons

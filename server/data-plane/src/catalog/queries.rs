@@ -161,6 +161,17 @@ impl CompiledQueries {
         name: &str,
         plan: impl Fn(&Arc<Table>) -> Result<T, CallError>,
     ) -> Result<T, CallError> {
+        // A type and its indexes are registered in two steps, and a node can stop in between.
+        if self.view.definition.is_workflow() && self.metadata.indexes.is_empty() {
+            let text = format!(
+                "the index of {} is not registered yet; retry, or start its host",
+                self.view.name
+            );
+            let is_missing = |error: &CallError| error.kind == ErrorKind::IndexRequired;
+            let not_ready = CallError::new(ErrorKind::IndexNotReady, text);
+            return plan(self.readable(name)?)
+                .map_err(|it| if is_missing(&it) { not_ready } else { it });
+        }
         if let Some(own) = self.own_indexes(name).filter(|_| name == QUERY_ACTION) {
             let compile = || self.typed_table(Some(own)).map(Arc::new);
             match plan(self.ad_hoc_active.get_or_init(compile).as_ref().map_err(Clone::clone)?) {
