@@ -88,9 +88,7 @@ def check_limits(programs, events):
     by_limit = collections.defaultdict(list)
     for event in events:
         program = programs.get(event["run"])
-        kind = program and program.limited.get(own_name(event))
-        # A run has released its own permit before it compensates.
-        if kind == "step" or (kind and event["event"] in ("step", "ended")):
+        if program and (kind := program.limited.get(own_name(event))):
             by_limit[kind, program.group].append(event)
     for (kind, group), own in by_limit.items():
         assert peak(own) <= LIMITS[kind], f"the limit {kind}-{group} was exceeded"

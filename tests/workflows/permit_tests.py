@@ -5,7 +5,6 @@ import pytest
 from processes import eventually
 from programs import (
     catch,
-    child,
     fail,
     limit,
     note,
@@ -44,18 +43,22 @@ def test_a_fork_that_waits_for_its_permit_compensates_when_it_is_cancelled(app, 
     fork = app.run()
     fork.call("fork", {"from": run.id, "before": "b"})
     fork.waits("slot").call("cancel")
+    fork.waits("$undo/a", "queued")
+    run.signal("go")
     assert fork.failure("cancelled") == "RUN_CANCELLED"
     assert fork.undone() == [("a", 1)]
 
 
 def test_a_run_compensates_when_it_is_cancelled_behind_an_added_limit(app, key):
     slot = limit("slot", key, concurrency=1)
-    app.start(slot, signal("end")).waits("end")
+    holder = app.start(slot, signal("end")).waits("end")
     run = app.start(version(v1=[], v2=[slot]), step("a", value=1, undo={}), signal("go"))
     run.waits("go")
     app.deploy("v2")
     run.signal("go")
     run.waits("slot").call("cancel")
+    run.waits("$undo/a", "queued")
+    holder.signal("end")
     assert (run.failure("cancelled"), run.undone()) == ("RUN_CANCELLED", [("a", 1)])
 
 
@@ -190,86 +193,3 @@ def test_a_step_waits_for_the_permit_that_the_loser_of_a_race_releases(app, key)
     app.release(key)
     run.result()
     assert run.names() == ["r/holder/unlock", "a"]
-
-
-def reasons(run):
-    return [it["reason"] for it in run.state().get("warnings", [])]
-
-
-def test_an_undo_waits_for_the_limit_of_its_step(app, key):
-    lock = {"key": key, "concurrency": 1}
-    run = app.start(step("a", value=1, limit=lock, undo={"until": key}), signal("go"), fail("NO"))
-    run.waits("go")
-    holder = app.start(limit("slot", key, concurrency=1), signal("end")).waits("end")
-    run.signal("go")
-    run.suspends("$undo/a")
-    app.node.advance(3_600_000)
-    assert run.waits("$undo/a", "queued").undone() == []
-    holder.signal("end")
-    run.logs("a", "undo")
-    other = app.start(step("b", limit=lock)).waits("b", "queued")
-    app.release(key)
-    assert (run.failure(), other.result(), reasons(run)) == ("NO", [None], [])
-
-
-def test_an_undo_uses_the_permit_that_its_run_holds(app, key):
-    limited = step("a", value=1, limit={"key": key, "concurrency": 1}, undo={})
-    run = app.start(limited, limit("slot", key, concurrency=1), fail("NO"))
-    assert (run.failure(), run.undone(), reasons(run)) == ("NO", [("a", 1)], [])
-
-
-def test_an_undo_breaks_a_deadlock_with_a_warning(app, key):
-    second = limit("second", f"{key}-2", concurrency=1)
-    limited = step("a", value=1, limit={"key": key, "concurrency": 1}, undo={})
-    run = app.start(limited, second, signal("go"), fail("NO")).waits("go")
-    other = app.start(limit("first", key, concurrency=1), second).waits("second")
-    run.signal("go")
-    run.suspends("$undo/a")
-    app.node.advance(301_000)
-    assert (run.failure(), run.undone(), reasons(run)) == ("NO", [("a", 1)], ["PERMIT_MISSING"])
-    other.result()
-
-
-def test_a_child_that_waits_for_the_permit_of_an_ancestor_is_reported(app, key):
-    slot = limit("slot", key, concurrency=1)
-    run = app.start(slot, child("c", child("g", slot, id=f"{key}-g"), id=f"{key}-c"))
-    run.until(lambda state: "warnings" in state)
-    for each in run, app.run(f"{key}-c"), app.run(f"{key}-g"):
-        assert reasons(each) == ["PERMIT_HELD_BY_PARENT"]
-
-
-def test_a_child_may_wait_for_a_permit_that_its_parent_has_released(app, key):
-    slot = limit("slot", key, concurrency=1)
-    run = app.start(slot, RELEASE, signal("go"), child("c", slot, id=key)).waits("go")
-    holder = app.start(slot, signal("end")).waits("end")
-    run.signal("go")
-    run.waits("c")
-    app.run(key).suspends("slot")
-    holder.signal("end")
-    run.result()
-    assert reasons(run) == reasons(app.run(key)) == []
-
-
-@pytest.mark.parametrize(
-    ("section", "warns"),
-    [([step("read")], True), ([step("read"), RELEASE], False), ([], False)],
-    ids=["inside", "after", "at the start"],
-)
-def test_a_retry_inside_a_critical_section_is_reported(app, key, section, warns):
-    run = app.start(step("before"), limit("slot", key, concurrency=1), *section, FAILS_IN_V1)
-    run.reaches("failed")
-    app.deploy("v2")
-    run.call("retry")
-    run.result()
-    assert reasons(run) == ["PERMIT_RELEASED"] * warns
-
-
-@pytest.mark.parametrize("is_held", [True, False])
-def test_a_new_key_of_a_held_permit_is_reported(app, key, is_held):
-    old, new = (limit("slot", it, concurrency=1) for it in (key, f"{key}-new"))
-    run = app.start(version(v1=[old], v2=[new]), *[RELEASE] * (not is_held), signal("go"))
-    run.suspends("go")
-    app.deploy("v2")
-    run.signal("go")
-    run.result()
-    assert reasons(run) == ["PERMIT_MISSING"] * is_held

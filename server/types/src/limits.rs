@@ -472,8 +472,8 @@ pub const STEP_SILENCE_MAX_MS: u64 = 15_000;
 pub const STEP_OVERRUN_WAIT_MIN_MS: u64 = 60_000;
 /// How long compensations wait for a stopped attempt that is still running, in milliseconds.
 pub const UNDO_WAIT_MAX_MS: u64 = 30_000;
-/// How long an undo waits for the permit of its step's limit if that wait could be a deadlock, in milliseconds.
-pub const UNDO_PERMIT_WAIT_MAX_MS: u64 = 300_000;
+/// How long an undo waits for a permit of a concurrency, and a returned permit for a stopped child, in milliseconds.
+pub const CLEAN_UP_PERMIT_WAIT_MAX_MS: u64 = 300_000;
 /// The maximum size of a step's checkpoint, in bytes.
 pub const CHECKPOINT_BYTES_MAX: usize = 16 * 1_024;
 /// The maximum total size of the checkpoints of a run's unfinished steps, in bytes.

@@ -24,7 +24,8 @@ pub use machine::{
     retry_policy,
 };
 pub use message::{
-    MESSAGE_ACTION, Message, Outgoing, PermitRequest, RetryOptions, STEP_UPDATE_ACTION, Waiter,
+    MESSAGE_ACTION, Message, Outgoing, PermitRequest, QueuedChild, RetryOptions,
+    STEP_UPDATE_ACTION, Waiter,
 };
 pub use pending::{Pending, Phase};
 pub use state::{Blocked, RunState, Status, Warning};

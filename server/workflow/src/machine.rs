@@ -18,17 +18,18 @@ mod delivery;
 mod dropped_fields;
 mod dropped_signals;
 mod ending;
+pub(crate) mod ending_children;
 pub(crate) mod errors;
 mod execution;
 mod execution_number;
 mod foreign;
 mod fork;
 mod fork_warnings;
+mod held_limits;
 mod history;
 mod host;
 mod idle;
 mod idle_point;
-mod inherited_limits;
 mod known;
 mod lag;
 mod last_request;
@@ -36,7 +37,6 @@ mod late_outcomes;
 mod late_reports;
 mod lifecycle;
 pub(crate) mod limiter;
-mod lost_locks;
 mod matching;
 pub(crate) mod operations;
 mod order;
@@ -44,6 +44,7 @@ mod own_permits;
 mod pacing;
 mod patches;
 mod permits;
+mod queued_children;
 mod receiving;
 mod reports;
 mod request;
@@ -127,7 +128,6 @@ impl Run {
         let delay_ms = delay_ms.and_then(|it| it.parse::<u32>().ok()).unwrap_or(0);
         let mut run = Self::load(new_state(cx, &start.input, &start.seed));
         run.state.parents.extend(start.parent);
-        run.state.inherited_limits = inherited_limits::take(&mut start.metadata);
         run.begin_journal(cx, start.input, start.metadata, delay_ms.into());
         run.has_not_begun = true;
         run.advance(cx);
@@ -258,6 +258,7 @@ impl Run {
     pub fn discard(&mut self, cx: &mut Context<'_>) {
         let _has_finished = self.terminate(cx, "it was deleted", "");
         self.state.stragglers.clear(cx);
+        self.state.ending_children.clear();
     }
 
     /// Continues a failed run, or ends the delays of an unfinished one.
@@ -491,7 +492,7 @@ impl Run {
         state.waiting.interrupt(cx, number, disconnect);
         let blocked = match self.setbacks.review(cx, state, end) {
             End::Suspended => {
-                inherited_limits::check(cx, state);
+                queued_children::report(cx, state);
                 cx.changes.must_save = true;
                 return state.active = false;
             }

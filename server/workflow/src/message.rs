@@ -28,6 +28,15 @@ pub struct PermitRequest {
     pub(crate) period_ms: u64,
 }
 
+/// A child that has found no free permit.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct QueuedChild {
+    pub(crate) run: Address,
+    pub(crate) limiter: Address,
+    /// The distance between the child and the receiver.
+    pub(crate) generations: u32,
+}
+
 /// The argument of the action `retry`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
@@ -62,6 +71,8 @@ pub enum Message {
     Delayed(String, i64),
     /// Gives a parent a warning with this reason and message. Format 1 lacks it.
     Warning(String, String),
+    /// Tells an ancestor of a child that waits for a permit. Format 1 lacks it.
+    Queued(QueuedChild),
     /// Requests a permit.
     Acquire(PermitRequest),
     /// Grants a permit of this limiter. A run that does not want it declines it.

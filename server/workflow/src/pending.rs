@@ -116,6 +116,12 @@ pub struct Pending {
     /// The concurrency, the rate and the period of the requested permit.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) limit: Option<(u32, u32, u64)>,
+    /// When a step's permit arrived, without the test clock's offset.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) granted_at: i64,
+    /// True if the next attempt has already exchanged a stale permit.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) has_requeued: bool,
     /// When an undo stops waiting for the permit of its next attempt.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) permit_deadline: Option<i64>,

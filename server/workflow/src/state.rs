@@ -10,8 +10,8 @@ use serde_json::json;
 
 use crate::{
     machine::{
-        custom_status::StoredStatus, errors::Repair, operations::Operations,
-        returned_permits::ReturnedPermits, stragglers::Stragglers,
+        custom_status::StoredStatus, ending_children::EndingChildren, errors::Repair,
+        operations::Operations, returned_permits::ReturnedPermits, stragglers::Stragglers,
     },
     message::Waiter,
     pending::Pending,
@@ -192,9 +192,8 @@ pub struct RunState {
     /// True if the run has told its parents that an outage has delayed it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) is_behind: bool,
-    /// The fingerprints of the limits of which the run's ancestors held permits when they started their children.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub(crate) inherited_limits: Vec<String>,
+    pub(crate) ending_children: EndingChildren,
 }
 
 /// A problem that does not stop the run.
@@ -322,7 +321,13 @@ impl RunState {
         let retry_at = self.blocked.as_ref().and_then(|blocked| blocked.retry_at);
         // Most operations end long before their deadline, so they get a timer only when the run is suspended.
         let waits = self.waiting.next_due(!self.active);
-        [waits, retry_at, self.expires_at, self.stragglers.next_due()].into_iter().flatten().min()
+        let stopped = [self.stragglers.next_due(), self.ending_children.next_due()];
+        [waits, retry_at, self.expires_at].into_iter().chain(stopped).flatten().min()
+    }
+
+    /// Returns true if the function holds permits of `limit`, or has released some that are still in use.
+    pub(crate) fn has_permits(&self) -> bool {
+        !self.permits.is_empty() || !self.returned_permits.is_empty()
     }
 
     pub(crate) fn has_native_concurrency(&self) -> bool {

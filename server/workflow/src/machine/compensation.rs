@@ -2,9 +2,7 @@
 
 use callboard_proto::host::v1::{UndoOperation, workflow_response::Response};
 
-use super::{
-    history::History, host::HostLink, lifecycle::warn, undo_limits::UndoLimits, undo_stack::Undo,
-};
+use super::{history::History, host::HostLink, lifecycle::warn, undo_stack::Undo};
 use crate::{
     context::Context,
     journal::{Entry, Event, Kind},
@@ -23,7 +21,6 @@ pub(super) struct Compensation {
     /// The name of the compensation that the host was last told to run.
     undoing: String,
     refusals_left: usize,
-    pub(super) limits: UndoLimits,
     /// True once the host may end its turn.
     pub(super) is_done: bool,
 }
@@ -77,7 +74,6 @@ impl Compensation {
             }
             Some(undo) => {
                 self.undoing.clone_from(&undo.name);
-                self.limits.on_undoing(&undo.of);
                 cx.changes.must_save |= !std::mem::replace(&mut state.compensated, true);
                 Some(Response::Undo(UndoOperation {
                     of: undo.of.clone(),
@@ -119,7 +115,8 @@ fn step_key(cx: &mut Context<'_>, state: &mut RunState, history: &History, undo:
 }
 
 fn have_operations_ended(state: &RunState, history: &History) -> bool {
-    let awaits_straggler = state.stragglers.delays_undo() && history.undo.next().is_some();
+    let awaits_straggler =
+        state.stragglers.delays_undo(state.has_permits()) && history.undo.next().is_some();
     state.waiting.iter().all(Pending::is_compensation) && !awaits_straggler
 }
 

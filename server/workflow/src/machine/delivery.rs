@@ -4,6 +4,7 @@ use super::{
     asked::Asked,
     catch_up::CatchUp,
     deferred::Deferred,
+    held_limits::HeldLimits,
     history::History,
     host::HostLink,
     lag::Lag,
@@ -48,6 +49,7 @@ pub(super) struct Delivery {
     pub(super) pacing: Pacing,
     pub(super) catch_up: CatchUp,
     pub(super) lag: Lag,
+    pub(super) limits: HeldLimits,
     /// True once the function has ended, so that it receives no more signals.
     pub(super) has_returned: bool,
 }
@@ -117,6 +119,7 @@ impl Delivery {
         let Some((_, outcome)) = history.peek() else { return false };
         self.catch_up.on_woken(history, outcome);
         self.lag.on_woken(cx, state, history, outcome);
+        self.limits.on_woken(outcome);
         self.pacing.release(cx, history, host)
     }
 

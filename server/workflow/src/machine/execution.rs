@@ -21,9 +21,7 @@ use super::{
     host::HostLink,
     idle::{self, Divergence},
     last_request::{LastRequest, check_refused},
-    lifecycle,
-    lost_locks::LostLocks,
-    matching, own_permits,
+    lifecycle, matching, own_permits,
     permits::{self, ExpectedReleases, HoldAndWait},
     reports,
     request::{self, has_capacity, identify, is_journal_full},
@@ -70,7 +68,6 @@ pub(super) struct Execution {
     divergence: Divergence,
     hold_and_wait: HoldAndWait,
     expected_releases: ExpectedReleases,
-    lost_locks: LostLocks,
     /// The end that is due. Running steps finish first, because they would be repeated otherwise.
     end: Option<End>,
 }
@@ -167,7 +164,7 @@ impl Execution {
         }
         self.host.on_activity(cx.now.tick);
         self.expected_releases.on_request(&asked.request, state, &self.history);
-        self.lost_locks.on_request(cx, state, &self.history, &asked.request);
+        self.delivery.limits.on_request(cx, state, &self.history, &asked.request);
         let attempts = &mut self.starter.attempts;
         match asked.request.request {
             Some(Request::Watch(_)) => attempts.watch(cx, &mut self.host, name, index),
@@ -299,9 +296,9 @@ impl Execution {
     }
 
     /// Lets a request wait for a known operation.
-    fn attach(&mut self, cx: &Context<'_>, state: &RunState, asked: Asked) {
+    fn attach(&mut self, cx: &mut Context<'_>, state: &mut RunState, asked: Asked) {
         let Asked { mut request, rejection, .. } = asked;
-        self.compensation.limits.apply(cx, state, &mut request);
+        self.delivery.limits.of_undos.apply(cx, state, &self.history, &mut request);
         self.history.wait(&request.name, request.index);
         if let Some(details) = request.request
             && state.waiting.position(&request.name).is_some()

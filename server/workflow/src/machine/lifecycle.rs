@@ -3,8 +3,9 @@
 use callboard_types::{CallError, ErrorKind, limits};
 
 use super::{
-    errors::has_effect, lag, operations::Outcome, permits, request::check_signal_name, retry,
-    returned_permits::ReturnedPermit, setbacks::has_deployed, signals::count_unread,
+    errors::has_effect, lag, operations::Outcome, permits, queued_children::CHILD_NEEDS_PERMIT,
+    request::check_signal_name, retry, returned_permits::ReturnedPermit, setbacks::has_deployed,
+    signals::count_unread,
 };
 use crate::{
     context::{Context, Count},
@@ -80,14 +81,33 @@ fn note_entries(cx: &Context<'_>, state: &mut RunState) {
 pub(super) fn summarise(cx: &mut Context<'_>, state: &mut RunState) {
     state.failing = state.waiting.iter().any(Pending::is_failing);
     if state.waiting.iter().all(|it| it.kind != Kind::Child) {
-        state.warnings.retain(|it| it.reason != CHILD_BLOCKED);
+        state.warnings.retain(|it| it.reason != CHILD_BLOCKED && it.reason != CHILD_NEEDS_PERMIT);
     }
     lag::update_parents(cx, state);
-    state.returned_permits.release_unused(cx, (&state.token, &state.waiting), &state.stragglers);
+    note_stopped_children(state);
+    let operations = (state.token.as_str(), &state.waiting);
+    state.returned_permits.release_unused(
+        cx,
+        operations,
+        &state.stragglers,
+        &mut state.ending_children,
+    );
+    if !state.has_permits() {
+        state.ending_children.clear();
+    }
     state.stragglers.prune(&state.token, &state.waiting, !state.returned_permits.is_empty());
     let has_compensated = state.compensated && state.failed_from.is_some();
     if let Some(name) = state.stragglers.overtaken(cx.now.wall, &state.waiting, has_compensated) {
         warn(cx, state, "ATTEMPT_LOST", lost_attempt_message(name));
+    }
+}
+
+/// Lets the run's permits wait for its stopped children, even after their operations have ended.
+pub(super) fn note_stopped_children(state: &mut RunState) {
+    if state.has_permits() {
+        state
+            .ending_children
+            .add(&state.token, state.waiting.iter().filter(|it| it.stop.is_some()));
     }
 }
 
@@ -113,7 +133,7 @@ pub(super) fn warn_parents_of_result(cx: &mut Context<'_>, state: &RunState, tex
     warn_parents(cx, state, "FIELD_NOT_STORED", text);
 }
 
-pub(super) fn warn_parents(cx: &mut Context<'_>, state: &RunState, reason: &str, text: String) {
+fn warn_parents(cx: &mut Context<'_>, state: &RunState, reason: &str, text: String) {
     let message = Message::Warning(reason.into(), shortened(text, NOTICE_BYTES_MAX));
     for parent in &state.parents {
         cx.notify(&parent.actor, &message);
@@ -130,6 +150,15 @@ pub(super) fn on_timer(cx: &mut Context<'_>, state: &mut RunState) {
     cx.changes.delete |= state.expires_at.is_some_and(|at| at <= cx.now.wall);
     if cx.changes.delete {
         state.stragglers.clear(cx);
+        state.ending_children.clear();
+    }
+    if let Some(name) = state.ending_children.on_due(cx) {
+        let text = format!(
+            "the stopped child {name:?} has not ended within {} s, so the run's permit no longer waits for it. It may \
+             overlap the next holder",
+            limits::CLEAN_UP_PERMIT_WAIT_MAX_MS / 1_000
+        );
+        warn(cx, state, "PERMIT_MISSING", text);
     }
     if let Some(blocked) = &mut state.blocked
         && blocked.retry_at.take_if(|at| *at <= cx.now.wall).is_some()
@@ -370,9 +399,12 @@ pub(super) fn forget_journal(cx: &mut Context<'_>, state: &mut RunState) {
     state.unrepeatable = None;
 }
 
-/// Forgets the operations and returns the permits. A running attempt keeps the permits until it ends.
+/// Forgets the operations and returns the permits. A running attempt or a stopped child keeps them until it ends.
 fn clear_operations(cx: &mut Context<'_>, state: &mut RunState, cancels_children: bool) {
-    let has_permits = !state.permits.is_empty() || !state.returned_permits.is_empty();
+    let has_permits = state.has_permits();
+    let stopped =
+        state.waiting.iter().filter(|it| has_permits && (cancels_children || it.stop.is_some()));
+    state.ending_children.add(&state.token, stopped);
     let running = state.waiting.0.iter_mut().filter(|it| it.state == Phase::Running);
     for pending in running.filter(|it| has_permits || it.peer.is_some()) {
         state.stragglers.add_running(cx, &state.token, pending);

@@ -16,6 +16,8 @@ use crate::{
 
 /// How long a replay that holds a permit waits for another before its other branches continue, in milliseconds.
 const HOLD_AND_WAIT_MS: i64 = 5_000;
+/// How long after its grant a step may still use the permit of a rate, in milliseconds.
+const FRESH_MS: i64 = 2_000;
 
 pub(super) fn is_limit(request: &WorkflowRequest) -> bool {
     matches!(request.request, Some(Request::Permit(_)))
@@ -50,6 +52,22 @@ pub(super) fn must_forfeit(cx: &Context<'_>, pending: &Pending) -> bool {
     // A replay cannot request the permit of a limit again before it has passed that limit.
     let can_repeat = pending.kind == Kind::Step || pending.ordered && !pending.in_replay;
     cx.lacks_hosts && !cx.has_old_nodes && has_rate && can_repeat && pending.state == Phase::Queued
+}
+
+/// Forfeits the permit of a rate that a stalled host has left unused, because such permits pile up too. An attempt does
+/// this only once, so that it also starts on a host that is always slow.
+pub(super) fn forfeit_if_stale(cx: &mut Context<'_>, step: &mut Pending) {
+    let has_rate = step.limit.is_some_and(|(_, rate, _)| rate > 0);
+    let is_stale = step.granted_at > 0 && cx.now.real() - step.granted_at > FRESH_MS;
+    if has_rate
+        && is_stale
+        && step.state == Phase::Ready
+        && step.peer.is_some()
+        && !step.has_requeued
+    {
+        step.has_requeued = true;
+        forfeit(cx, step);
+    }
 }
 
 /// Lets the next execution request another permit. Declining this one would empty the limit's whole queue.

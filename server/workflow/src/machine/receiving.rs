@@ -3,10 +3,10 @@
 use callboard_types::{CallError, ErrorKind, limits};
 
 use super::{
-    inherited_limits, lag,
+    lag,
     lifecycle::{check_input, end_due_waits, on_timer, reply_to_parent, wake, warn},
     operations::Outcome,
-    permits,
+    permits, queued_children,
     retry::retry_child,
 };
 use crate::{
@@ -32,15 +32,14 @@ pub(super) fn on_message(
     match message {
         Message::Wake => on_timer(cx, state),
         Message::Reply(ticket, reply) => {
+            state.ending_children.on_reply(cx, &ticket);
             let is_awaited = state.waiting.on_reply(cx, &ticket, reply);
             if is_awaited {
                 wake(cx, state);
             }
         }
         Message::Delayed(ticket, delay_ms) => lag::on_delayed_child(cx, state, &ticket, delay_ms),
-        Message::Warning(reason, text) if reason == inherited_limits::REASON => {
-            inherited_limits::report(cx, state, text);
-        }
+        Message::Queued(child) => queued_children::on_report(cx, state, child),
         Message::Warning(reason, text) => warn(cx, state, &reason, text),
         Message::Grant(permit) => on_grant(cx, state, permit),
         Message::StartChild(parent, input) => {
@@ -86,6 +85,7 @@ fn on_grant(cx: &mut Context<'_>, state: &mut RunState, permit: Waiter) {
     } else if pending.state == Phase::Queued {
         pending.state = Phase::Ready;
         pending.due_at = None;
+        pending.granted_at = cx.now.real();
         pending.delay.stall(cx.now.wall);
     }
     if state.blocked.is_some() && !state.active {

@@ -1,12 +1,12 @@
-//! The permits of `limit` that the function no longer needs, but under which a stopped step may still be running. They are
-//! stored as JSON in the run's state, and fields may only be added.
+//! The permits of `limit` that the function no longer needs, but under which a stopped step or child may still be
+//! running. They are stored as JSON in the run's state, and fields may only be added.
 
 use std::ops::RangeInclusive;
 
 use callboard_types::limits;
 use serde::{Deserialize, Serialize};
 
-use super::{operations::Operations, stragglers::Stragglers};
+use super::{ending_children::EndingChildren, operations::Operations, stragglers::Stragglers};
 use crate::{
     context::Context,
     message::{Message, Waiter},
@@ -38,7 +38,7 @@ impl ReturnedPermit {
 pub(crate) struct ReturnedPermits(Vec<ReturnedPermit>);
 
 impl ReturnedPermits {
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
@@ -58,12 +58,13 @@ impl ReturnedPermits {
         self.0.iter_mut().map(|it| &mut it.permit)
     }
 
-    /// Releases the permits under which no stopped step is running.
+    /// Releases the permits under which no stopped step or child is running.
     pub(super) fn release_unused(
         &mut self,
         cx: &mut Context<'_>,
         (token, operations): (&str, &Operations),
         stragglers: &Stragglers,
+        children: &mut EndingChildren,
     ) {
         if self.is_empty() {
             return;
@@ -71,7 +72,8 @@ impl ReturnedPermits {
         let stopped =
             operations.iter().filter(|it| it.state == Phase::Running && it.stop.is_some());
         let stopped = stopped.map(|it| (token, it.name.as_str(), it.attempt_since()));
-        let running = Vec::from_iter(stopped.chain(stragglers.running()));
+        children.begin_waits(cx, |child| self.0.iter().any(|it| it.covers(child)));
+        let running = Vec::from_iter(stopped.chain(stragglers.running()).chain(children.running()));
         let unused = self.0.extract_if(.., |it| !running.iter().any(|step| it.covers(*step)));
         unused.for_each(|it| it.release(cx));
     }

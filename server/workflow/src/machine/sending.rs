@@ -9,8 +9,8 @@ use callboard_types::{
 };
 
 use super::{
+    held_limits::covered_scope,
     history::History,
-    inherited_limits,
     limiter::LIMITER_PREFIX,
     operations::{Outcome, ask_peer},
     returned_permits::ReturnedPermit,
@@ -78,7 +78,7 @@ pub(super) fn release_permit(
         let returned = ReturnedPermit {
             permit: state.permits.remove(at),
             token: state.token.clone(),
-            scope: name.rfind('/').map_or("", |end| &name[..=end]).to_owned(),
+            scope: covered_scope(history, name).to_owned(),
             held: known.ended_at..=cx.now.wall,
         };
         state.returned_permits.add(cx, returned);
@@ -112,10 +112,6 @@ pub(super) fn send(
 ) {
     let ticket = new_ticket(state, at);
     let seed = new_seed(state, at, history);
-    let mut metadata: Metadata = call.metadata.clone().into_iter().collect();
-    if state.waiting.0[at].kind == Kind::Child {
-        inherited_limits::pass_on(cx, state, &mut metadata);
-    }
     let pending = &mut state.waiting.0[at];
     pending.ticket.clone_from(&ticket);
     pending.attempts += 1;
@@ -140,6 +136,7 @@ pub(super) fn send(
         state.waiting.on_reply(cx, &ticket, Err(Failure::from(error)));
         return;
     }
+    let mut metadata: Metadata = call.metadata.clone().into_iter().collect();
     metadata.remove(PRINCIPAL_ENTRY);
     if pending.kind == Kind::Child
         || matches!(call.action.as_str(), START | START_NEW | SIGNAL_WITH_START)

@@ -12,6 +12,7 @@ use super::{
     history::History,
     host::HostLink,
     operations::Outcome,
+    permits,
     reports::{self, fail_interrupted},
     sending,
     unclaimed::Unclaimed,
@@ -82,6 +83,7 @@ impl Starter {
         else {
             return;
         };
+        permits::forfeit_if_stale(cx, pending);
         let due_at = match request {
             Request::Step(step)
                 if !step.started
@@ -150,15 +152,20 @@ impl Starter {
             Request::Sleep(sleep) => Some(sleep.until_ms.min(cx.now.after(u64::MAX))),
             _ => Some(cx.now.wall),
         };
-        if !pending.has_signal && due_at.is_some_and(|due_at| due_at <= cx.now.wall) {
-            return state.waiting.end(cx, at, Outcome::Empty);
-        }
-        pending.state = Phase::Waiting;
-        pending.due_at = due_at;
-        if !pending.has_signal {
-            pending.group = state.entries;
-            cx.changes.must_save = true;
-        }
+        begin_wait(cx, state, at, due_at);
+    }
+}
+
+fn begin_wait(cx: &mut Context<'_>, state: &mut RunState, at: usize, due_at: Option<i64>) {
+    let pending = &mut state.waiting.0[at];
+    if !pending.has_signal && due_at.is_some_and(|due_at| due_at <= cx.now.wall) {
+        return state.waiting.end(cx, at, Outcome::Empty);
+    }
+    pending.state = Phase::Waiting;
+    pending.due_at = due_at;
+    if !pending.has_signal {
+        pending.group = state.entries;
+        cx.changes.must_save = true;
     }
 }
 
@@ -186,6 +193,8 @@ fn count_attempt(
     let attempts_max = step.retry.as_ref().map_or(0, |it| it.attempts_max);
     pending.state = Phase::Running;
     pending.attempts += 1;
+    pending.granted_at = 0;
+    pending.has_requeued = false;
     pending.delay.resume(cx.now.wall);
     pending.single_attempt = attempts_max == 1;
     pending.execution = if step.sends_updates { execution } else { 0 };

@@ -12,6 +12,7 @@ use crate::{
     context::Context,
     message::{Message, Waiter},
     pending::Pending,
+    value::is_default,
 };
 
 /// The interval at which a straggler's updates are stored, in milliseconds.
@@ -39,6 +40,9 @@ pub(super) struct Straggler {
     /// When the node stops waiting in any case.
     until: i64,
     permit: Option<Waiter>,
+    /// True if the step's limit has a concurrency.
+    #[serde(skip_serializing_if = "is_default")]
+    needs_permit: bool,
 }
 
 /// The stragglers of a run, oldest first.
@@ -55,6 +59,8 @@ impl Straggler {
             since: pending.attempt_since(),
             undo: pending.undo,
             is_remote: pending.is_remote,
+            needs_permit: pending.peer.is_some()
+                && pending.limit.is_some_and(|(concurrency, ..)| concurrency > 0),
             until: cx.now.after(pending.timeout_ms.max(limits::STEP_OVERRUN_WAIT_MIN_MS)),
             ..Self::default()
         }
@@ -128,8 +134,16 @@ impl Stragglers {
         self.0.iter().any(|it| it.lost_at.is_some() && it.name == name && it.token == token)
     }
 
-    pub(super) fn delays_undo(&self) -> bool {
-        self.0.iter().any(|it| it.undo_at.is_some())
+    /// Under a limit, an undo waits as long as any other holder would. `has_permits` is true if the run has permits.
+    pub(super) fn delays_undo(&self, has_permits: bool) -> bool {
+        let is_limited =
+            |it: &Straggler| it.lost_at.is_some() && (has_permits || it.permit.is_some());
+        self.0.iter().any(|it| it.undo_at.is_some() || is_limited(it))
+    }
+
+    /// Returns true if the update's attempt had a permit of a concurrency, and has lost it.
+    pub(super) fn has_lost_permit(&self, update: &StepUpdate) -> bool {
+        self.0.iter().any(|it| it.is_subject_of(update) && it.needs_permit && it.permit.is_none())
     }
 
     /// Returns a step that has been repeated or compensated, although an attempt that no host reports may still run.
@@ -217,8 +231,12 @@ impl Stragglers {
         has_returned_permits: bool,
     ) {
         self.0.retain(|it| {
-            let is_needed =
-                || it.undo || it.lost_at.is_some() || operations.position(&it.name).is_some();
+            let is_needed = || {
+                it.undo
+                    || it.needs_permit
+                    || it.lost_at.is_some()
+                    || operations.position(&it.name).is_some()
+            };
             let has_permit = it.permit.is_some() || has_returned_permits && it.lost_at.is_some();
             has_permit || it.token == token && is_needed()
         });

@@ -1,77 +1,86 @@
-//! Gives the undo of a step the limit of that step, because both use the same resource.
+//! Gives the undo of a step the limit under which that step ran, because both use the same resource.
 
 use std::collections::BTreeMap;
 
 use callboard_proto::host::v1::{FlowLimit, WorkflowRequest, workflow_request::Request};
 use callboard_types::limits;
 
-use super::{lifecycle::warn, sending};
-use crate::{context::Context, journal::UNDO_PREFIX, state::RunState};
+use super::{history::History, lifecycle::warn, sending};
+use crate::{context::Context, state::RunState};
+
+/// The number of limits that are kept for one step.
+const LIMITS_MAX: usize = 4;
 
 /// The limits of the steps that have an undo, by step. They are not stored, because each replay requests those steps.
 #[derive(Debug, Default)]
-pub(super) struct UndoLimits {
-    of_steps: BTreeMap<String, FlowLimit>,
-    /// The limit of the compensation that the host was last told to run.
-    current: Option<FlowLimit>,
-}
+pub(super) struct UndoLimits(BTreeMap<String, Vec<FlowLimit>>);
 
 impl UndoLimits {
-    pub(super) fn on_undoing(&mut self, step: &str) {
-        self.current = self.of_steps.get(step).cloned();
+    pub(super) fn add<'a>(&mut self, step: &str, limits: impl Iterator<Item = &'a FlowLimit>) {
+        let limits = Vec::from_iter(limits.take(LIMITS_MAX).cloned());
+        if !limits.is_empty() {
+            self.0.insert(step.to_owned(), limits);
+        }
     }
 
-    /// Remembers the limit of a step, or adds it to the request of its undo.
+    /// Adds a limit to the request of an undo. An attempt can hold one permit, so this is the narrowest that the run lacks.
     pub(super) fn apply(
-        &mut self,
-        cx: &Context<'_>,
-        state: &RunState,
+        &self,
+        cx: &mut Context<'_>,
+        state: &mut RunState,
+        history: &History,
         request: &mut WorkflowRequest,
     ) {
+        let Some(undo) = history.undo.next().filter(|it| it.name == request.name) else { return };
         let Some(Request::Step(step)) = &mut request.request else { return };
-        if !request.name.starts_with(UNDO_PREFIX) {
-            if let Some(limit) = step.limit.as_ref().filter(|_| request.has_undo) {
-                self.of_steps.insert(request.name.clone(), limit.clone());
-            }
-        } else if let Some(limit) = &self.current
-            && step.limit.is_none()
-            && !step.started
-            && !cx.has_old_nodes
-        {
+        if step.limit.is_some() || step.started || cx.has_old_nodes {
+            return;
+        }
+        let is_held = |limit: &FlowLimit| {
             let limiter = sending::limiter_of(cx, limit);
-            let is_held =
-                limit.concurrency > 0 && state.permits.iter().any(|it| it.actor == limiter);
-            step.limit = (!is_held).then(|| limit.clone());
+            limit.concurrency > 0 && state.permits.iter().any(|it| it.actor == limiter)
+        };
+        let lacking =
+            Vec::from_iter(self.0.get(&undo.of).into_iter().flatten().filter(|it| !is_held(it)));
+        let Some(&taken) = lacking.iter().min_by_key(|it| (it.concurrency == 0, it.concurrency))
+        else {
+            return;
+        };
+        step.limit = Some(taken.clone());
+        if let Some(other) = lacking.iter().find(|it| it.concurrency == 1 && it.key != taken.key) {
+            let text = format!(
+                "the undo of {:?} holds the limit {:?}, but not {:?}, which the function held during that step. To protect \
+                 an undo with several limits, do not release them",
+                undo.of, taken.key, other.key
+            );
+            warn(cx, state, "PERMIT_MISSING", text);
         }
     }
 }
 
 /// Queues the undo at this position for a permit. Returns false if it must run without one.
 ///
-/// Compensations run in reverse order, so they take permits in another order than the function. The holder of this permit
-/// may therefore wait for a permit of this run, or be its parent.
+/// The wait for a concurrency is limited, because the holder may be waiting for this run, or for one of its permits.
 pub(super) fn request_permit(
     cx: &mut Context<'_>,
     state: &mut RunState,
     at: usize,
     limit: &FlowLimit,
 ) -> bool {
-    let may_deadlock =
-        limit.concurrency > 0 && !(state.permits.is_empty() && state.parents.is_empty());
     let undo = &mut state.waiting.0[at];
     if undo.permit_deadline.take_if(|deadline| *deadline <= cx.now.wall).is_some() {
         let text = format!(
-            "the undo {:?} has run without a permit of the limit {:?}, which has rejected its request, or whose holders \
-             may have been waiting for this run for {} s",
+            "the undo {:?} has run without a permit, because the limit {:?} has granted none within {} s. Check its \
+             effect, and look for a holder that waits for this run",
             undo.name,
             limit.key,
-            limits::UNDO_PERMIT_WAIT_MAX_MS / 1_000
+            limits::CLEAN_UP_PERMIT_WAIT_MAX_MS / 1_000
         );
         warn(cx, state, "PERMIT_MISSING", text);
         return false;
     }
-    if may_deadlock {
-        undo.permit_deadline.get_or_insert(cx.now.after(limits::UNDO_PERMIT_WAIT_MAX_MS));
+    if limit.concurrency > 0 {
+        undo.permit_deadline.get_or_insert(cx.now.after(limits::CLEAN_UP_PERMIT_WAIT_MAX_MS));
     }
     sending::request_permit(cx, state, at, limit);
     true

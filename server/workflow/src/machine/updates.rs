@@ -314,10 +314,19 @@ fn on_straggler(
     operation: Option<usize>,
     update: StepUpdate,
 ) -> StepUpdateResult {
+    let has_lost_permit = state.stragglers.has_lost_permit(&update);
+    if has_lost_permit {
+        let text = format!(
+            "an attempt of the step {:?} has lost its permit, because its host was silent or it has long ignored an abort. \
+             It may have overlapped the next holder, so check its effect",
+            update.name
+        );
+        lifecycle::warn(cx, state, "PERMIT_MISSING", text);
+    }
     let Some((straggler, report)) = state.stragglers.on_update(cx, &update).zip(update.report)
     else {
         let is_wanted = operation.is_some_and(|at| state.waiting.0[at].timeout_at > cx.now.real());
-        return result(!is_wanted, false);
+        return result(!is_wanted || has_lost_permit, false);
     };
     let has_result = matches!(report.outcome, Some(Outcome::Value(_) | Outcome::InvalidResult(_)));
     let may_compensate =

@@ -48,10 +48,11 @@ fn every_field_of_format_2_is_kept() {
     "superseded":true,"nonce":"n","inReplay":true,"isHostDraining":true,"isRemote":true,"repeatable":true,
     "execution":2,"timeoutAt":9,"timeoutMs":3,"disconnect":"crashed","checkpoint":{"json":7},"checkpointAt":8,
     "invalidResult":"large","arguments":"#1f","ordered":true,"afterError":2,"precedesError":true,"follows":"z",
-    "delay":{"startMs":1,"lostMs":2,"stalledSince":6},"permitDeadline":9}],"isBehind":true,"inheritedLimits":["1f"],
+    "delay":{"startMs":1,"lostMs":2,"stalledSince":6},"permitDeadline":9,"grantedAt":5,"hasRequeued":true}],"isBehind":true,
+    "endingChildren":{"t-3-0":{"name":"c","token":"t","since":6,"until":9,"isOverdue":false}},
     "blocked":{"reason":"HOST_FAILED","message":"m","since":7,"builds":[3]},"unread":{"go":1},"permitTickets":{"slot":"t-1"},
     "stragglers":[{"name":"b","token":"t","execution":1,"attempt":1,"since":6,"undo":true,"undoAt":8,"lostAt":9,"until":10,
-    "isRemote":true,"permit":null}],"returnedPermits":[{"permit":{"actor":{"system":"default","type":"Flow","key":"$limit/k"},"ticket":"t-2"},
+    "isRemote":true,"permit":null,"needsPermit":true}],"returnedPermits":[{"permit":{"actor":{"system":"default","type":"Flow","key":"$limit/k"},"ticket":"t-2"},
     "token":"t","scope":"x/","held":{"start":5,"end":7}}],
     "failing":true,"isStuck":true,"warnings":[{"reason":"FOREIGN_WAIT","message":"m"}],"customStatus":{"done":1},
     "storedStatus":{"count":2,"binary":{"base64":"CAE="}},"crashes":2,"hasSlowThreads":true,"idleAt":4,"cancelledRestarts":1,
@@ -63,6 +64,9 @@ fn every_field_of_format_2_is_kept() {
     let json = |text| serde_json::from_str::<serde_json::Value>(text).unwrap();
     assert_eq!(serde_json::json!(serde_json::from_str::<RunState>(state).unwrap()), json(state));
     assert_eq!(serde_json::json!(serde_json::from_str::<Entry>(entry).unwrap()), json(entry));
+    let queued = r#"{"queued":{"run":{"system":"s","type":"Flow","key":"c"},
+    "limiter":{"system":"s","type":"Flow","key":"$limit/k"},"generations":1}}"#;
+    assert_eq!(serde_json::json!(serde_json::from_str::<Message>(queued).unwrap()), json(queued));
     let message = r#"{"delayed":["t-2-0",3]}"#;
     assert_eq!(
         serde_json::from_str::<Message>(message).unwrap(),

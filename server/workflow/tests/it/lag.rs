@@ -20,7 +20,7 @@ fn warnings_with(timer: Request, gap_ms: u64) -> Vec<String> {
     flow.request("end", signal("end"));
     flow.is_prompt = true;
     flow.wait(400);
-    let mut responses = flow.apply(|run, cx| run.on_message(cx, Message::Wake).unwrap());
+    let mut responses = flow.apply(|run, cx| run.on_message(cx, Message::Wake).expect("a timer"));
     responses.extend(flow.answer_idle_check());
     assert_eq!(responses[0].0, "end", "{:?}", flow.entries());
     flow.run.state().warnings.iter().map(|it| it.message.clone()).collect()

@@ -1,0 +1,229 @@
+"""What a limit protects: undos, stopped steps and children, and repaired runs."""
+
+import contextlib
+import signal as signals
+
+import pytest
+
+from programs import (
+    catch,
+    child,
+    fail,
+    limit,
+    op,
+    parallel,
+    race,
+    scope,
+    shielded,
+    signal,
+    sleep,
+    step,
+    version,
+)
+from script_app import wait_seconds
+
+FAILS_IN_V1 = version(v1=[step("ship", fail="NO")], v2=[step("ship")])
+RELEASE = op("release", "slot")
+#: The ways to acquire and release the lock with a key.
+LOCKS = {
+    "plain": lambda key: (limit("slot", key, concurrency=1), RELEASE),
+    "helper": lambda key: (scope("s", limit("slot", key, concurrency=1)), scope("s", RELEASE)),
+    "timeout": lambda key: (
+        race("get", ok=[limit("slot", key, concurrency=1)], late=[sleep("t", 60_000)]),
+        op("release", "get/ok/slot"),
+    ),
+}
+
+
+@contextlib.contextmanager
+def frozen(process):
+    process.send_signal(signals.SIGSTOP)
+    try:
+        yield
+    finally:
+        process.send_signal(signals.SIGCONT)
+
+
+def reasons(run):
+    return [it["reason"] for it in run.state().get("warnings", [])]
+
+
+def test_an_undo_waits_for_the_limit_of_its_step(app, key):
+    lock = {"key": key, "concurrency": 1}
+    run = app.start(step("a", value=1, limit=lock, undo={"until": key}), signal("go"), fail("NO"))
+    run.waits("go")
+    holder = app.start(limit("slot", key, concurrency=1), signal("end")).waits("end")
+    run.signal("go")
+    run.suspends("$undo/a")
+    app.node.advance(200_000)
+    assert run.waits("$undo/a", "queued").undone() == []
+    holder.signal("end")
+    run.logs("a", "undo")
+    other = app.start(step("b", limit=lock)).waits("b", "queued")
+    app.release(key)
+    assert (run.failure(), other.result(), reasons(run)) == ("NO", [None], [])
+
+
+def test_an_undo_uses_the_permit_that_its_run_holds(app, key):
+    limited = step("a", value=1, limit={"key": key, "concurrency": 1}, undo={})
+    run = app.start(limited, limit("slot", key, concurrency=1), fail("NO"))
+    assert (run.failure(), run.undone(), reasons(run)) == ("NO", [("a", 1)], [])
+
+
+def test_an_undo_breaks_a_deadlock_with_a_warning(app, key):
+    second = limit("second", f"{key}-2", concurrency=1)
+    limited = step("a", value=1, limit={"key": key, "concurrency": 1}, undo={})
+    run = app.start(limited, second, signal("go"), fail("NO")).waits("go")
+    other = app.start(limit("first", key, concurrency=1), second).waits("second")
+    run.signal("go")
+    run.suspends("$undo/a")
+    app.node.advance(301_000)
+    assert (run.failure(), run.undone(), reasons(run)) == ("NO", [("a", 1)], ["PERMIT_MISSING"])
+    other.result()
+
+
+@pytest.mark.parametrize("lock", LOCKS)
+def test_an_undo_acquires_the_lock_that_its_run_has_released(app, key, lock):
+    acquire, release = LOCKS[lock](key)
+    run = app.start(acquire, step("a", value=1, undo={}), release, signal("go"), fail("NO"))
+    run.waits("go")
+    holder = app.start(limit("slot", key, concurrency=1), signal("end")).waits("end")
+    run.signal("go")
+    assert run.waits("$undo/a", "queued").undone() == []
+    holder.signal("end")
+    assert (run.failure(), run.undone(), reasons(run)) == ("NO", [("a", 1)], [])
+
+
+def test_an_undo_that_lacks_its_second_lock_is_reported(app, key):
+    locks = [limit(it, f"{key}-{it}", concurrency=1) for it in "xy"]
+    run = app.start(*locks, step("a", undo={}), op("release", "x"), op("release", "y"), fail("NO"))
+    assert (run.failure(), reasons(run)) == ("NO", ["PERMIT_MISSING"])
+
+
+@pytest.mark.parametrize("is_own", [True, False])
+def test_an_undo_under_a_limit_waits_for_its_slow_step(app, key, is_own):
+    options = {"limit": {"key": key, "concurrency": 1}} if is_own else {}
+    slow = step("a", ms=38_000, value=1, undo={}, **options)
+    run = app.start(*[limit("slot", key, concurrency=1)] * (not is_own), slow).logs("a")
+    run.call("cancel")
+    run.logs("a", "ended")
+    assert (run.failure("cancelled"), run.undone()) == ("RUN_CANCELLED", [("a", 1)])
+
+
+@pytest.mark.parametrize("lock", LOCKS)
+def test_a_released_permit_waits_for_a_stopped_step(app, key, lock):
+    acquire, release = LOCKS[lock](key)
+    slow = step("slow", ms=3000, timeout_ms=200, attempts=1)
+    holder = app.start(acquire, catch(slow), release, signal("never")).logs("slow")
+    app.start(limit("slot", key, concurrency=1)).result()
+    assert holder.names("ended") == ["slow"]
+
+
+@pytest.mark.parametrize("ending", ["return", "release", "terminate"])
+def test_a_permit_waits_for_a_stopped_child(app, key, ending):
+    slot = limit("slot", key, concurrency=1)
+    work = child("c", step("a", undo={"until": key}), signal("never"), id=key)
+    rest = [RELEASE, signal("never")] * (ending == "release")
+    parent = app.start(slot, race("r", work=[work], stop=[signal("stop")]), *rest)
+    parent.waits("r/work/c")
+    app.run(key).waits("never")
+    parent.call("terminate" if ending == "terminate" else "signal.stop")
+    app.run(key).logs("a", "undo")
+    parent.until(lambda state: "permits" not in state)
+    waiter = app.start(slot).suspends("slot")
+    app.release(key)
+    waiter.result()
+    assert reasons(parent) == []
+
+
+def test_a_permit_stops_waiting_for_a_child_that_needs_it(app, key):
+    slot = limit("slot", key, concurrency=1)
+    work = child("c", catch(signal("never")), shielded(slot), id=key)
+    parent = app.start(slot, race("r", work=[work], stop=[signal("stop")])).waits("r/work/c")
+    app.run(key).waits("never")
+    parent.signal("stop")
+    parent.result()
+    app.run(key).suspends("slot")
+    app.node.advance(301_000)
+    assert (app.run(key).failure("cancelled"), reasons(parent)) == (
+        "RUN_CANCELLED",
+        ["PERMIT_MISSING"],
+    )
+
+
+@pytest.mark.parametrize("is_first", [True, False])
+def test_a_child_that_waits_for_the_permit_of_an_ancestor_is_reported(app, key, is_first):
+    slot = limit("slot", key, concurrency=1)
+    work = child("c", child("g", signal("go"), slot, id=key))
+    run = app.start(slot, work) if is_first else app.start(parallel([work], [step("a"), slot]))
+    run.until(lambda state: "permits" in state)
+    app.run(key).waits("go").signal("go")
+    run.until(lambda state: "warnings" in state)
+    assert reasons(run) == ["CHILD_NEEDS_PERMIT"]
+
+
+def test_a_child_may_wait_for_a_permit_that_its_parent_has_released(app, key):
+    slot = limit("slot", key, concurrency=1)
+    run = app.start(slot, RELEASE, signal("go"), child("c", slot, id=key)).waits("go")
+    holder = app.start(slot, signal("end")).waits("end")
+    run.signal("go")
+    run.waits("c")
+    app.run(key).suspends("slot")
+    holder.signal("end")
+    run.result()
+    assert reasons(run) == reasons(app.run(key)) == []
+
+
+@pytest.mark.parametrize(
+    ("lock", "section", "warns"),
+    [
+        *((lock, [step("read"), FAILS_IN_V1], True) for lock in LOCKS),
+        ("plain", [child("c", step("read"), FAILS_IN_V1)], True),
+        ("plain", [step("read"), RELEASE, FAILS_IN_V1], False),
+        ("plain", [FAILS_IN_V1], False),
+    ],
+)
+def test_a_retry_inside_a_critical_section_is_reported(app, key, lock, section, warns):
+    run = app.start(step("before"), LOCKS[lock](key)[0], *section)
+    run.reaches("failed")
+    app.deploy("v2")
+    run.call("retry")
+    run.result()
+    assert reasons(run) == ["PERMIT_RELEASED"] * warns
+
+
+@pytest.mark.parametrize("is_held", [True, False])
+def test_a_new_key_of_a_held_permit_is_reported(app, key, is_held):
+    old, new = (limit("slot", it, concurrency=1) for it in (key, f"{key}-new"))
+    run = app.start(version(v1=[old], v2=[new]), *[RELEASE] * (not is_held), signal("go"))
+    run.suspends("go")
+    app.deploy("v2")
+    run.signal("go")
+    run.result()
+    assert reasons(run) == ["PERMIT_MISSING"] * is_held
+
+
+def test_a_frozen_host_causes_no_burst_of_a_rate(app, key):
+    rate = {"key": key, "rate": 1, "period_ms": 1000}
+    runs = [app.start(step("a", limit=rate)) for _ in range(14)]
+    runs[-1].until(lambda state: not state.get("active"))
+    with frozen(app.hosts["v1"]):
+        wait_seconds(10)
+    ends = sorted(it.reaches("completed")["finishedAt"] for it in runs)
+    # The permits of the last two seconds are still used.
+    assert min(last - first for first, last in zip(ends, ends[6:], strict=False)) > 500, ends
+
+
+def test_an_attempt_that_has_lost_its_permit_is_aborted_and_reported(app, key):
+    lock = {"key": key, "concurrency": 1}
+    run = app.start(step("a", until=key, limit=lock)).logs("a")
+    run.waits("a", "running")
+    holder = app.start(limit("slot", key, concurrency=1), signal("end")).waits("slot")
+    with frozen(app.hosts["v1"]):
+        app.deploy("v1", "v2")
+        holder.waits("end")
+    run.logs("a", "aborted")
+    holder.signal("end")
+    app.release(key)
+    run.result()
+    assert "PERMIT_MISSING" in reasons(run)
