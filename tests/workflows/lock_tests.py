@@ -28,6 +28,10 @@ RELEASE = op("release", "slot")
 LOCKS = {
     "plain": lambda key: (limit("slot", key, concurrency=1), RELEASE),
     "helper": lambda key: (scope("s", limit("slot", key, concurrency=1)), scope("s", RELEASE)),
+    "helper with a step": lambda key: (
+        scope("s", limit("slot", key, concurrency=1), step("audit")),
+        scope("s", RELEASE),
+    ),
     "timeout": lambda key: (
         race("get", ok=[limit("slot", key, concurrency=1)], late=[sleep("t", 60_000)]),
         op("release", "get/ok/slot"),
@@ -70,16 +74,46 @@ def test_an_undo_uses_the_permit_that_its_run_holds(app, key):
     assert (run.failure(), run.undone(), reasons(run)) == ("NO", [("a", 1)], [])
 
 
-def test_an_undo_breaks_a_deadlock_with_a_warning(app, key):
-    second = limit("second", f"{key}-2", concurrency=1)
-    limited = step("a", value=1, limit={"key": key, "concurrency": 1}, undo={})
-    run = app.start(limited, second, signal("go"), fail("NO")).waits("go")
-    other = app.start(limit("first", key, concurrency=1), second).waits("second")
+def test_an_undo_keeps_the_order_of_its_locks(app, key):
+    first, second = limit("slot", key, concurrency=1), limit("second", f"{key}-2", concurrency=1)
+    run = app.start(first, step("a", value=1, undo={}), RELEASE, second, signal("go"), fail("NO"))
+    run.waits("go")
+    other = app.start(first, second).waits("second")
     run.signal("go")
-    run.suspends("$undo/a")
-    app.node.advance(301_000)
-    assert (run.failure(), run.undone(), reasons(run)) == ("NO", [("a", 1)], ["PERMIT_MISSING"])
+    assert (run.failure(), run.undone(), reasons(run)) == ("NO", [("a", 1)], [])
     other.result()
+
+
+def test_undos_wait_only_once_for_a_holder_that_never_ends(app, key):
+    steps = [step(it, limit={"key": key, "concurrency": 1}, undo={}) for it in "ab"]
+    run = app.start(*steps, signal("go"), fail("NO")).waits("go")
+    app.start(limit("slot", key, concurrency=1), signal("never")).waits("never")
+    run.signal("go")
+    run.suspends("$undo/b")
+    app.node.advance(310_000)
+    assert (run.failure(), run.names("undo")) == ("NO", ["b", "a"])
+    assert reasons(run) == ["PERMIT_MISSING"]
+
+
+def test_an_undo_takes_only_the_lock_of_its_own_branch(app, key):
+    def branch(name):
+        work = [signal("go"), step("a", undo={}), signal("leave"), RELEASE]
+        return [scope(name, limit("slot", f"{key}-{name}", concurrency=1), *work)]
+
+    run = app.start(parallel(branch("x"), branch("y")), fail("NO")).waits("x/go").waits("y/go")
+    for name in "go", "go", "leave", "leave":
+        run.signal(name)
+    assert (run.failure(), len(run.undone()), reasons(run)) == ("NO", 2, [])
+
+
+def test_a_permit_that_stops_waiting_for_a_step_is_reported(app, key):
+    slot = limit("slot", key, concurrency=1)
+    holder = app.start(slot, catch(step("slow", ms=80_000, timeout_ms=200, attempts=1)))
+    holder.result()
+    waiter = app.start(slot)
+    wait_seconds(30)
+    waiter.result()
+    assert reasons(holder) == ["PERMIT_MISSING"]
 
 
 @pytest.mark.parametrize("lock", LOCKS)
@@ -114,9 +148,10 @@ def test_an_undo_under_a_limit_waits_for_its_slow_step(app, key, is_own):
 def test_a_released_permit_waits_for_a_stopped_step(app, key, lock):
     acquire, release = LOCKS[lock](key)
     slow = step("slow", ms=3000, timeout_ms=200, attempts=1)
-    holder = app.start(acquire, catch(slow), release, signal("never")).logs("slow")
+    holder = app.start(acquire, scope("work", catch(slow)), release, signal("never"))
+    holder.logs("work/slow")
     app.start(limit("slot", key, concurrency=1)).result()
-    assert holder.names("ended") == ["slow"]
+    assert holder.names("ended") == ["work/slow"]
 
 
 @pytest.mark.parametrize("ending", ["return", "release", "terminate"])

@@ -194,6 +194,9 @@ pub struct RunState {
     pub(crate) is_behind: bool,
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) ending_children: EndingChildren,
+    /// True once an undo has stopped waiting for its permit.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) has_missed_permit: bool,
 }
 
 /// A problem that does not stop the run.

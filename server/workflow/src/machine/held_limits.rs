@@ -6,7 +6,14 @@ use callboard_proto::host::v1::{FlowLimit, WorkflowRequest, workflow_request::Re
 use callboard_types::limits;
 
 use super::{history::History, lifecycle::warn, request::identify, undo_limits::UndoLimits};
-use crate::{context::Context, journal::Entry, state::RunState};
+use crate::{
+    context::Context,
+    journal::{Entry, Kind},
+    state::RunState,
+};
+
+/// The number of a scope's operations among which a limit is found.
+const SEARCHED_MAX: usize = 256;
 
 #[derive(Debug)]
 struct Held {
@@ -14,12 +21,6 @@ struct Held {
     limit: FlowLimit,
     /// True once the function has requested an operation under this limit that succeeded before a retry or a fork.
     has_old_result: bool,
-}
-
-impl Held {
-    fn covers(&self, history: &History, operation: &str) -> bool {
-        operation.starts_with(covered_scope(history, &self.name))
-    }
 }
 
 /// Only limits with a concurrency count, because a rate protects nothing after its grant.
@@ -46,7 +47,7 @@ impl HeldLimits {
             }
             Some(Request::Release(_)) => self.held.retain(|it| it.name != *name),
             Some(Request::Step(step)) if request.has_undo => {
-                let covering = self.held.iter().rev().filter(|it| it.covers(history, name));
+                let covering = self.held.iter().rev().filter(|it| covers(history, &it.name, name));
                 self.of_undos.add(name, step.limit.iter().chain(covering.map(|it| &it.limit)));
             }
             _ => {}
@@ -76,7 +77,7 @@ impl HeldLimits {
         history: &History,
         name: &str,
     ) {
-        let is_lock = |it: &&mut Held| it.limit.concurrency == 1 && it.covers(history, name);
+        let is_lock = |it: &&mut Held| it.limit.concurrency == 1 && covers(history, &it.name, name);
         let mut locks = self.held.iter_mut().filter(is_lock);
         let old = history
             .get(name)
@@ -95,9 +96,18 @@ impl HeldLimits {
     }
 }
 
-/// Returns the prefix of the operations that a `limit` protects: that of its innermost scope with an effect. A helper or a
-/// race with a timeout puts a limit into a scope of its own.
-pub(super) fn covered_scope<'a>(history: &History, limit: &'a str) -> &'a str {
-    let mut scopes = limit.rmatch_indices('/').map(|(end, _)| &limit[..=end]);
-    scopes.find(|scope| history.in_scope(scope).any(|(_, it)| it.kind.has_effect())).unwrap_or("")
+/// Returns the scope of a name, with its last slash.
+pub(super) fn scope_of(name: &str) -> &str {
+    name.rfind('/').map_or("", |end| &name[..=end])
+}
+
+/// Returns true if a held `limit` protects the operation. A helper or a race puts a limit into a scope of its own, so this
+/// excludes only the operations of a neighbouring scope that has limits itself, as a parallel branch does.
+pub(super) fn covers(history: &History, limit: &str, operation: &str) -> bool {
+    if operation.starts_with(scope_of(limit)) {
+        return true;
+    }
+    let mut scopes = operation.match_indices('/').map(|(end, _)| &operation[..=end]);
+    let Some(neighbour) = scopes.find(|scope| !limit.starts_with(scope)) else { return true };
+    history.in_scope(neighbour).take(SEARCHED_MAX).all(|(_, it)| it.kind != Kind::Limit)
 }

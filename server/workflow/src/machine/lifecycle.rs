@@ -172,6 +172,13 @@ pub(super) fn on_timer(cx: &mut Context<'_>, state: &mut RunState) {
             None => state.active = true,
         }
     }
+    if let Some(name) = state.stragglers.overdue(cx.now.wall).filter(|_| state.has_permits()) {
+        let text = format!(
+            "the step {name:?} has long ignored its abort, so the run's permits no longer wait for it. It may overlap the \
+             next holder"
+        );
+        warn(cx, state, "PERMIT_MISSING", text);
+    }
     if state.stragglers.on_due(cx) {
         wake(cx, state);
     }

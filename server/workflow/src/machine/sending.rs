@@ -9,7 +9,7 @@ use callboard_types::{
 };
 
 use super::{
-    held_limits::covered_scope,
+    held_limits::{covers, scope_of},
     history::History,
     limiter::LIMITER_PREFIX,
     operations::{Outcome, ask_peer},
@@ -75,10 +75,20 @@ pub(super) fn release_permit(
         }
     };
     if let Some(at) = state.permits.iter().position(matches) {
+        let scope = scope_of(name);
+        let pending =
+            state.waiting.iter().filter(|it| it.kind.has_effect()).map(|it| it.name.as_str());
+        let stopped = state
+            .stragglers
+            .running()
+            .chain(state.ending_children.running())
+            .map(|(_, name, _)| name);
+        let reaches_beyond =
+            pending.chain(stopped).any(|it| !it.starts_with(scope) && covers(history, name, it));
         let returned = ReturnedPermit {
             permit: state.permits.remove(at),
             token: state.token.clone(),
-            scope: covered_scope(history, name).to_owned(),
+            scope: if reaches_beyond { String::new() } else { scope.to_owned() },
             held: known.ended_at..=cx.now.wall,
         };
         state.returned_permits.add(cx, returned);

@@ -205,6 +205,11 @@ impl Stragglers {
         self.0.iter().flat_map(|it| [it.lost_at, it.undo_at]).flatten().min()
     }
 
+    /// Returns a step that is still running at the end of the longest wait.
+    pub(super) fn overdue(&self, now: i64) -> Option<&str> {
+        self.0.iter().find(|it| it.lost_at == Some(it.until) && it.until <= now).map(|it| &*it.name)
+    }
+
     /// Ends the waits that are due. Returns true if there were any.
     pub(super) fn on_due(&mut self, cx: &mut Context<'_>) -> bool {
         let now = cx.now.wall;

@@ -10,6 +10,8 @@ use crate::{context::Context, state::RunState};
 
 /// The number of limits that are kept for one step.
 const LIMITS_MAX: usize = 4;
+/// How long an undo waits for a permit after an earlier one has waited in vain, in milliseconds.
+const REPEATED_WAIT_MS: u64 = 5_000;
 
 /// The limits of the steps that have an undo, by step. They are not stored, because each replay requests those steps.
 #[derive(Debug, Default)]
@@ -47,6 +49,7 @@ impl UndoLimits {
             return;
         };
         step.limit = Some(taken.clone());
+        release_later_permits(cx, state, history, &undo.of);
         if let Some(other) = lacking.iter().find(|it| it.concurrency == 1 && it.key != taken.key) {
             let text = format!(
                 "the undo of {:?} holds the limit {:?}, but not {:?}, which the function held during that step. To protect \
@@ -55,6 +58,22 @@ impl UndoLimits {
             );
             warn(cx, state, "PERMIT_MISSING", text);
         }
+    }
+}
+
+/// Returns the permits that the run has acquired after this step. No remaining undo needs them, and waiting while it holds
+/// them would reverse the function's order of locks.
+fn release_later_permits(
+    cx: &mut Context<'_>,
+    state: &mut RunState,
+    history: &History,
+    step: &str,
+) {
+    let ended = |name: &str| history.get(name).and_then(|it| it.ended);
+    let Some(step_ended) = ended(step) else { return };
+    let later = state.permit_tickets.keys().filter(|name| ended(name) > Some(step_ended));
+    for name in Vec::from_iter(later.cloned()) {
+        sending::release_permit(cx, state, history, &name);
     }
 }
 
@@ -77,10 +96,16 @@ pub(super) fn request_permit(
             limits::CLEAN_UP_PERMIT_WAIT_MAX_MS / 1_000
         );
         warn(cx, state, "PERMIT_MISSING", text);
+        state.has_missed_permit = true;
         return false;
     }
     if limit.concurrency > 0 {
-        undo.permit_deadline.get_or_insert(cx.now.after(limits::CLEAN_UP_PERMIT_WAIT_MAX_MS));
+        let wait_ms = if state.has_missed_permit {
+            REPEATED_WAIT_MS
+        } else {
+            limits::CLEAN_UP_PERMIT_WAIT_MAX_MS
+        };
+        undo.permit_deadline.get_or_insert(cx.now.after(wait_ms));
     }
     sending::request_permit(cx, state, at, limit);
     true

@@ -48,7 +48,7 @@ fn every_field_of_format_2_is_kept() {
     "superseded":true,"nonce":"n","inReplay":true,"isHostDraining":true,"isRemote":true,"repeatable":true,
     "execution":2,"timeoutAt":9,"timeoutMs":3,"disconnect":"crashed","checkpoint":{"json":7},"checkpointAt":8,
     "invalidResult":"large","arguments":"#1f","ordered":true,"afterError":2,"precedesError":true,"follows":"z",
-    "delay":{"startMs":1,"lostMs":2,"stalledSince":6},"permitDeadline":9,"grantedAt":5,"hasRequeued":true}],"isBehind":true,
+    "delay":{"startMs":1,"lostMs":2,"stalledSince":6},"permitDeadline":9,"grantedAt":5,"hasRequeued":true}],"isBehind":true,"hasMissedPermit":true,
     "endingChildren":{"t-3-0":{"name":"c","token":"t","since":6,"until":9,"isOverdue":false}},
     "blocked":{"reason":"HOST_FAILED","message":"m","since":7,"builds":[3]},"unread":{"go":1},"permitTickets":{"slot":"t-1"},
     "stragglers":[{"name":"b","token":"t","execution":1,"attempt":1,"since":6,"undo":true,"undoAt":8,"lostAt":9,"until":10,
