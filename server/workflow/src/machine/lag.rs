@@ -214,7 +214,10 @@ impl Event {
     fn find_overtaken_outcome(&self, history: &History) -> Option<String> {
         let mut later = history.awaited_outcomes().skip(1).take(limits::RUN_PENDING_MAX);
         let overtaken = later.find(|it| {
+            // A cancellation has ended such an operation, so the time of its entry is not a due time.
+            let is_cancelled = it.error.is_some() && !it.kind.is_some_and(Kind::has_effect);
             it.is_replaceable()
+                && !is_cancelled
                 && (self.is_wait || it.kind.is_some_and(Kind::is_wait))
                 && it.delay_ms - self.delay_ms >= GAP_MS_MIN
                 && it.occurred_at().saturating_sub(it.delay_ms) < self.at

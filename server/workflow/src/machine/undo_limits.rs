@@ -89,11 +89,9 @@ pub(super) fn request_permit(
     let undo = &mut state.waiting.0[at];
     if undo.permit_deadline.take_if(|deadline| *deadline <= cx.now.wall).is_some() {
         let text = format!(
-            "the undo {:?} has run without a permit, because the limit {:?} has granted none within {} s. Check its \
+            "the undo {:?} has run without a permit, because the limit {:?} has granted none in time. Check its \
              effect, and look for a holder that waits for this run",
-            undo.name,
-            limit.key,
-            limits::CLEAN_UP_PERMIT_WAIT_MAX_MS / 1_000
+            undo.name, limit.key
         );
         warn(cx, state, "PERMIT_MISSING", text);
         state.has_missed_permit = true;
