@@ -6,13 +6,15 @@ namespace Callboard;
 /// </summary>
 internal sealed class VariableWatcher(ReplayGuard guard)
 {
-    /// <summary>Each outcome reads all watched variables twice, so their total size is limited.</summary>
-    private const int SizeMax = 16 << 10;
+    /// <summary>
+    /// Each outcome reads the variables of the oldest steps twice, up to this total size. The others are compared until a branch
+    /// next runs.
+    /// </summary>
+    private const int RenewedSizeMax = 16 << 10;
     private static readonly TimeSpan QuietWaitMax = TimeSpan.FromMilliseconds(100);
 
     private readonly Lock _lock = new();
-    private readonly HashSet<Watch> _watches = [];
-    private int _size;
+    private readonly List<Watch> _watches = [];
 
     /// <summary>Completes when no branch runs any more. It is null while none does.</summary>
     private TaskCompletionSource? _quiet;
@@ -36,9 +38,11 @@ internal sealed class VariableWatcher(ReplayGuard guard)
     {
         lock (_lock)
         {
-            foreach (var watch in _quiet is null ? [] : _watches)
+            var size = 0;
+            foreach (var watch in _quiet is null ? [] : _watches.Where(it => size < RenewedSizeMax || !it.HasBegun))
             {
-                watch.Values = watch.Values.ReadAgain();
+                size += watch.Values.Size;
+                watch.Begin(watch.Values.ReadAgain());
             }
             _quiet?.SetResult();
             _quiet = null;
@@ -69,16 +73,16 @@ internal sealed class VariableWatcher(ReplayGuard guard)
     {
         lock (_lock)
         {
-            var watch = new Watch(step, requested.Size) { Values = requested.ReadAgain() };
+            var watch = new Watch(step, requested.ReadAgain());
             if (requested.FindReplaced(watch.Values) is { } stale)
             {
                 guard.OnStaleVariable(step, stale);
             }
-            if (_size < SizeMax)
+            if (_quiet is null)
             {
-                _watches.Add(watch);
-                _size += watch.Size;
+                watch.Begin(watch.Values);
             }
+            _watches.Add(watch);
             return watch;
         }
     }
@@ -87,30 +91,40 @@ internal sealed class VariableWatcher(ReplayGuard guard)
     {
         lock (_lock)
         {
-            if (!_watches.Remove(watch))
-            {
-                return;
-            }
-            _size -= watch.Size;
-            if (_quiet is null)
-            {
-                Check(watch);
-            }
+            _watches.Remove(watch);
+            Check(watch);
         }
     }
 
     private void Check(Watch watch)
     {
-        if (watch.Values.FindChanged(watch.Values.ReadAgain()) is { } changed)
+        if (watch.End() is { } changed)
         {
             guard.OnChangedVariable(watch.Step, changed);
         }
     }
 
-    private sealed class Watch(string step, int size)
+    private sealed class Watch(string step, CapturedValues values)
     {
+        private bool _isQuiet;
+
         public string Step => step;
-        public int Size => size;
-        public required CapturedValues Values { get; set; }
+        public CapturedValues Values { get; private set; } = values;
+        public bool HasBegun { get; private set; }
+
+        public void Begin(CapturedValues current)
+        {
+            Values = current;
+            HasBegun = true;
+            _isQuiet = true;
+        }
+
+        /// <summary>Ends a period without a running branch. Returns a variable that has changed in it.</summary>
+        public string? End()
+        {
+            var changed = _isQuiet ? Values.FindChanged(Values.ReadAgain()) : null;
+            _isQuiet = false;
+            return changed;
+        }
     }
 }

@@ -9,8 +9,8 @@ import java.util.function.Consumer;
  * the function's own. All methods need the scheduler's lock.
  */
 final class QuietWatches {
-  /** Each outcome reads the objects of all watched steps twice. */
-  private static final int WATCHES_MAX = 16;
+  /** Each outcome reads the objects of the oldest steps twice. The others are compared over their first period. */
+  private static final int RENEWED_MAX = 16;
 
   /** The objects of one attempt. */
   static final class Watch {
@@ -18,6 +18,7 @@ final class QuietWatches {
     private final Consumer<CapturedObjects> compare;
     /** Null while a branch runs. */
     private CapturedObjects recorded;
+    private boolean hasBegun;
 
     Watch(Object body, Consumer<CapturedObjects> compare) {
       this.body = body;
@@ -25,6 +26,7 @@ final class QuietWatches {
     }
 
     private void begin() {
+      hasBegun = true;
       if (recorded == null) {
         tolerantly(() -> recorded = new CapturedObjects(body));
       }
@@ -54,10 +56,9 @@ final class QuietWatches {
 
   /** Adds an attempt. {@code recorded} has its objects if no branch is running, and is null otherwise. */
   void add(Watch watch, CapturedObjects recorded) {
-    if (watches.size() < WATCHES_MAX) {
-      watch.recorded = recorded;
-      watches.add(watch);
-    }
+    watch.recorded = recorded;
+    watch.hasBegun = recorded != null;
+    watches.add(watch);
   }
 
   void remove(Watch watch) {
@@ -70,6 +71,7 @@ final class QuietWatches {
   }
 
   void onBranchesWaiting() {
-    watches.forEach(Watch::begin);
+    watches.stream().limit(RENEWED_MAX).forEach(Watch::begin);
+    watches.stream().filter(it -> !it.hasBegun).forEach(Watch::begin);
   }
 }
