@@ -71,7 +71,7 @@ defmodule Callboard.ReplayTest do
     end
 
     def run(wf, "drift") do
-      step!(wf, :charge, & &1, args: [System.unique_integer()])
+      step!(wf, :charge, & &1, args: [System.monotonic_time()])
       signal!(wf, :item)
     end
 

@@ -27,6 +27,8 @@ defmodule Callboard.StoredValueTest do
     def run(_wf, %{"done" => done}), do: done
 
     def run(wf, "atom key"), do: step!(wf, :check, fn -> [%{fraud: true}] end)
+    def run(wf, "atom key of a child"), do: child!(wf, :check, Flow, "fraud")
+    def run(_wf, "fraud"), do: %{fraud: true}
     def run(wf, "atom"), do: step!(wf, :check, fn -> %{"state" => :done} end)
     def run(wf, "date"), do: step!(wf, :check, fn -> ~D[2027-01-09] end)
     def run(wf, "typed date"), do: step!(wf, :check, fn -> ~D[2027-01-09] end, as: :date)
@@ -238,6 +240,7 @@ defmodule Callboard.StoredValueTest do
   test "a term that JSON changes causes a warning, unless it has a type" do
     for {input, text} <- [
           {"atom key", "atom keys"},
+          {"atom key of a child", "atom keys"},
           {"atom", "an atom"},
           {"date", "the struct Date"},
           {"atom key in a restart", "the input of the restart"}

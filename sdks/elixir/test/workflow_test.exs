@@ -49,10 +49,10 @@ defmodule Callboard.WorkflowTest do
     end
 
     def run(wf, "random") do
-      client = %{connection: make_ref(), opened_at: System.unique_integer()}
+      client = %{connection: make_ref(), opened_at: System.monotonic_time()}
       same = %{day: ~D[2027-01-04], tags: MapSet.new([:a]), iodata: ["a" | "b"]}
       step!(wf, :same, fn -> is_map(client) and is_map(same) and wf.id end)
-      order = %{lines: [%{"id" => System.unique_integer()}]}
+      order = %{lines: [%{"id" => System.monotonic_time()}]}
       insert = Enum.random([fn -> order end])
       step!(wf, :other, fn -> insert.().lines end)
 

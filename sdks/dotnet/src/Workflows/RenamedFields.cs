@@ -3,7 +3,7 @@ using System.Text.Json.Serialization.Metadata;
 namespace Callboard;
 
 /// <summary>What an object must lack so that its unread fields count as renamed. The encoder never omits a required field.</summary>
-internal enum Lacking { RequiredField, AnyField, Nothing }
+internal enum Lacking { RequiredField, AnyField, SimilarField, Nothing }
 
 /// <summary>Finds the fields of a stored value that a deploy has probably renamed.</summary>
 internal static class RenamedFields
@@ -44,27 +44,33 @@ internal static class RenamedFields
             }
             contract = JsonCodec.Options.GetTypeInfo(derived);
         }
-        var lacksField = lacking is Lacking.Nothing;
+        List<string> lacked = [];
         List<string> found = [];
         foreach (var property in contract.Properties.Where(it => it.Set is not null || it.AssociatedParameter is not null))
         {
             if (!stored.TryGetProperty(property.Name, out var value))
             {
-                lacksField |= property.Get is not null && (lacking is Lacking.AnyField || property.ShouldSerialize is null);
+                if (property.Get is not null && (lacking is not Lacking.RequiredField || property.ShouldSerialize is null))
+                {
+                    lacked.Add(property.Name);
+                }
             }
             else if (property.CustomConverter is null)
             {
                 found.AddRange(Find(value, property.PropertyType, lacking));
             }
         }
-        if (lacksField && !contract.Properties.Any(it => it.IsExtensionData))
+        if ((lacking is Lacking.Nothing || lacked is not []) && !contract.Properties.Any(it => it.IsExtensionData))
         {
             found.AddRange(stored.EnumerateObject()
                 .Where(field => field.Name != tagName && !IsEmpty(field.Value) && !contract.Properties.Any(it => it.Name == field.Name))
-                .Select(field => field.Name));
+                .Select(field => field.Name)
+                .Where(name => lacking is not Lacking.SimilarField || lacked.Any(it => Letters(it) == Letters(name))));
         }
         return found;
     }
+
+    private static string Letters(string name) => name.Replace("_", "").Replace("-", "").ToUpperInvariant();
 
     /// <summary>False and 0 count as values, because the new field may have another default.</summary>
     private static bool IsEmpty(JsonElement value) => value.GetRawText() is "null" or "\"\"" or "[]" or "{}";

@@ -67,6 +67,10 @@ internal sealed class ReplayGuard(RequestChannel requests, Action<string, Except
         $"{subject} at {ApplicationCall().Place} runs outside the workflow's scheduler, so a replay may run it in another order. "
         + "Outside a step, avoid Task.Run, Parallel, CancelAsync and ConfigureAwait(false).");
 
+    public void OnNativeValue(NativeValue value) => Warn(value.IsClock ? "NATIVE_CLOCK" : "NATIVE_RANDOM", () =>
+        $"{value.Place} uses {value.Call} outside a step, so a replay gets another value. "
+        + (value.IsClock ? "Use NowAsync, or a Stopwatch for a metric." : "Generate the value in a step."));
+
     public void OnOverlap(string problem) => Warn(OverlappingWaits, () => $"{problem} Use RaceAsync or the signal's timeout, or cancel the loser.");
 
     public void OnBlockedThread() => Warn(ForeignWait, () =>
@@ -127,6 +131,10 @@ internal sealed class ReplayGuard(RequestChannel requests, Action<string, Except
     /// <summary>The node compares these notices with those of the first execution, so it needs one for each field.</summary>
     public void OnIgnoredField(string subject, string field) => Warn(FieldIgnored, key: $"{subject}/{field}", message: () =>
         $"The {subject} has the field {field}, which its type no longer reads. If you have renamed or removed the field, read the old name too.");
+
+    public void OnMiscasedField(string subject, string field) => Warn(FieldNotRestored, () =>
+        $"The {subject} has the field {field}, which its type reads only in another case, so the function has received the default. "
+        + "JSON names are in camel case, unless [JsonPropertyName] sets them.");
 
     /// <summary>Like an ignored field, this becomes a warning only if the first execution has not reported it.</summary>
     public void OnAbsentResult(Type type) => Warn(FieldIgnored, key: $"{type}", message: () =>

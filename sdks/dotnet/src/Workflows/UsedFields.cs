@@ -1,6 +1,5 @@
 using System.Collections.Concurrent;
 using System.Reflection;
-using System.Reflection.Emit;
 using System.Runtime.CompilerServices;
 
 namespace Callboard;
@@ -9,10 +8,7 @@ namespace Callboard;
 internal sealed class UsedFields
 {
     private const int MethodsMax = 64;
-    private const byte TwoBytePrefix = 0xFE;
     private static readonly ConcurrentDictionary<MethodInfo, UsedFields> Known = new();
-    private static readonly Dictionary<short, OpCode> Codes =
-        typeof(OpCodes).GetFields().Select(it => (OpCode)it.GetValue(null)!).ToDictionary(it => it.Value);
 
     private readonly HashSet<(Module, int)> _fields = [];
     private readonly HashSet<MethodBase> _methods = [];
@@ -26,63 +22,23 @@ internal sealed class UsedFields
 
     public bool Contains(FieldInfo field) => _fields.Contains((field.Module, field.MetadataToken));
 
-    private static int SizeOf(OperandType operand, ReadOnlySpan<byte> code) => operand switch
-    {
-        OperandType.InlineNone => 0,
-        OperandType.ShortInlineBrTarget or OperandType.ShortInlineI or OperandType.ShortInlineVar => 1,
-        OperandType.InlineVar => 2,
-        OperandType.InlineI8 or OperandType.InlineR => 8,
-        OperandType.InlineSwitch => 4 + (4 * BitConverter.ToInt32(code)),
-        _ => 4,
-    };
-
-    /// <summary>Returns null for a member of a missing assembly, which the code may never reach.</summary>
-    private static MemberInfo? Resolve(MethodBase user, Type type, int token)
-    {
-        try
-        {
-            return user.Module.ResolveMember(token, type.GetGenericArguments(), user.IsGenericMethod ? user.GetGenericArguments() : null);
-        }
-        catch (Exception error) when (error is IOException or TypeLoadException or MissingMemberException or BadImageFormatException or ArgumentException)
-        {
-            return null;
-        }
-    }
-
+    /// <summary>Follows inner lambdas, local functions, and the methods and properties of the workflow's class.</summary>
     private void Read(MethodBase method)
     {
-        if (_methods.Count == MethodsMax || method is DynamicMethod || method.DeclaringType is not { } type || !_methods.Add(method))
+        if (_methods.Count == MethodsMax || !_methods.Add(method))
         {
             return;
         }
-        var stateMachine = method.GetCustomAttribute<StateMachineAttribute>()?.StateMachineType;
-        if (stateMachine?.GetMethod(nameof(IAsyncStateMachine.MoveNext), BindingFlags.Instance | BindingFlags.NonPublic) is { } moveNext)
+        foreach (var (_, member) in MethodCode.UsesOf(method))
         {
-            Read(moveNext);
-        }
-        var code = method.GetMethodBody()?.GetILAsByteArray() ?? [];
-        for (var at = 0; at < code.Length;)
-        {
-            var instruction = Codes[code[at] == TwoBytePrefix ? (short)((TwoBytePrefix << 8) | code[at + 1]) : code[at]];
-            at += instruction.Size;
-            if (instruction.OperandType is OperandType.InlineField or OperandType.InlineMethod)
+            if (member is FieldInfo field)
             {
-                Add(Resolve(method, type, BitConverter.ToInt32(code, at)));
+                _fields.Add((field.Module, field.MetadataToken));
             }
-            at += SizeOf(instruction.OperandType, code.AsSpan(at));
-        }
-    }
-
-    /// <summary>Follows inner lambdas, local functions, and the methods and properties of the workflow's class.</summary>
-    private void Add(MemberInfo? member)
-    {
-        if (member is FieldInfo field)
-        {
-            _fields.Add((field.Module, field.MetadataToken));
-        }
-        else if (member is MethodBase { DeclaringType: { } type } method && (IsClosure(type) || type.IsAssignableTo(typeof(IWorkflow))))
-        {
-            Read(method);
+            else if (member is MethodBase { DeclaringType: { } type } called && (IsClosure(type) || type.IsAssignableTo(typeof(IWorkflow))))
+            {
+                Read(called);
+            }
         }
     }
 }

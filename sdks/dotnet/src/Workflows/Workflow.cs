@@ -12,7 +12,11 @@ public abstract class Workflow<TInput, TResult> : Actor, IWorkflow
     Func<WorkflowContext, Task<JsonElement>> IWorkflow.Bind(JsonElement json)
     {
         var input = JsonCodec.Read<TInput>(json, "input");
-        return async wf => wf.EncodeResult(ActorType.NameOf(GetType()), await RunAsync(wf, wf.CheckFields("input", json, input)));
+        return async wf =>
+        {
+            wf.CheckCode(RunAsync);
+            return wf.EncodeResult(ActorType.NameOf(GetType()), await RunAsync(wf, wf.CheckFields("input", json, input)));
+        };
     }
 }
 

@@ -157,6 +157,14 @@ public sealed class WorkflowContext
         throw new InvalidOperationException("The node did not restart the run.");
     }
 
+    internal void CheckCode(Delegate function)
+    {
+        foreach (var value in NativeValues.Of(function.Method))
+        {
+            _execution.Requests.Guard.OnNativeValue(value);
+        }
+    }
+
     internal JsonElement EncodeResult<T>(string workflow, T result) =>
         JsonCodec.Write(result, typeof(T), "result", onLostBehavior: loss => _execution.Requests.Guard.OnIncompleteRunResult(workflow, loss));
 
@@ -166,6 +174,10 @@ public sealed class WorkflowContext
         foreach (var ignored in RenamedFields.Find(sent, typeof(T), Lacking.Nothing).Distinct().Take(IgnoredFieldsMax))
         {
             _execution.Requests.Guard.OnIgnoredField(subject, ignored);
+        }
+        if (RenamedFields.Find(sent, typeof(T), Lacking.SimilarField).FirstOrDefault() is { } miscased)
+        {
+            _execution.Requests.Guard.OnMiscasedField(subject, miscased);
         }
         if (UnstableDefaults.Find(sent, value) is { } field)
         {

@@ -16,7 +16,7 @@ defmodule Callboard.Turn do
     Workflow
   }
 
-  alias Callboard.Workflow.{Execution, Outcome, StepResult, UntypedValue}
+  alias Callboard.Workflow.{Execution, NativeValues, Outcome, StepResult, UntypedValue}
 
   @text_limit 8_000
 
@@ -91,10 +91,11 @@ defmodule Callboard.Turn do
     }
 
     run = fn input ->
+      NativeValues.warn(wf, type.module)
       StepResult.check_sent(wf, "the input", turn["argument"], types.argument)
       result = Outcome.unwrap_result!(type.module.run(wf, input))
       json = Outcome.dump!(result, "result", types.reply, limit)
-      UntypedValue.check_result(wf, turn["actor"]["type"], result, types.reply)
+      UntypedValue.check_result(wf, turn, result, types.reply)
       json
     end
 

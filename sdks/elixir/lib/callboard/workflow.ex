@@ -55,6 +55,7 @@ defmodule Callboard.Workflow do
   defmacro __using__(opts) do
     quote do
       @behaviour Callboard.Workflow
+      @before_compile Callboard.Workflow.NativeValues
 
       @doc false
       def __callboard_actor__, do: [workflow: true] ++ unquote(opts)
@@ -200,6 +201,7 @@ defmodule Callboard.Workflow do
       do: UntypedValue.check(wf, subject, input, Definition.input_type(workflow))
 
     opts = Request.with_reply_type(opts, workflow, :result)
+    opts = if is_atom(workflow), do: UntypedValue.mark_child(opts), else: opts
     send_call!(wf, name, :child, child, opts, foreign?: is_binary(workflow))
   end
 

@@ -2,8 +2,11 @@ defmodule Callboard.Workflow.UntypedValue do
   @moduledoc false
   # Reports a value without a declared type that its receiver could misread without an error.
 
-  alias Callboard.{Struct, Workflow}
+  alias Callboard.{Request, Struct, Workflow}
   alias Callboard.Workflow.Execution
+
+  # The metadata entry of a child whose parent declares no type for the result.
+  @untyped_entry "workflow-untyped-result"
 
   @doc "Checks a step's result, or the input of a child or a restart."
   @spec check(Workflow.t(), String.t(), term(), Struct.type() | nil) :: :ok
@@ -12,12 +15,22 @@ defmodule Callboard.Workflow.UntypedValue do
 
   def check(_wf, _subject, _value, _type), do: :ok
 
-  @doc "Checks the function's result. The node warns the run's parents, which may declare a type."
-  @spec check_result(Workflow.t(), String.t(), term(), Struct.type() | nil) :: :ok
-  def check_result(wf, workflow, value, type) do
-    loss = if type in [nil, :any], do: loss(value)
-    report(wf, "RESULT_NOT_STORED", "the result of the child #{workflow}", loss)
+  @doc "Tells a child if its result is read without a type, because only the child sees the term."
+  @spec mark_child(keyword()) :: keyword()
+  def mark_child(opts) do
+    metadata = Map.put(Request.metadata(opts[:metadata], "metadata"), @untyped_entry, "true")
+    if opts[:as] in [nil, :any], do: Keyword.put(opts, :metadata, metadata), else: opts
   end
+
+  @doc "Checks the function's result. The node warns the run's parents."
+  @spec check_result(Workflow.t(), map(), term(), Struct.type() | nil) :: :ok
+  def check_result(wf, turn, value, type) when type in [nil, :any] and value != :ok do
+    changed = if turn["metadata"][@untyped_entry], do: changed_term(value)
+    subject = "the result of the child #{turn["actor"]["type"]}"
+    report(wf, "RESULT_NOT_STORED", subject, loss(value) || changed)
+  end
+
+  def check_result(_wf, _turn, _value, _type), do: :ok
 
   defp report(wf, reason, subject, loss) do
     if loss, do: Execution.warn(wf, reason, "#{subject} #{loss}")

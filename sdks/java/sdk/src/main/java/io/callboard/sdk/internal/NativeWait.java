@@ -12,6 +12,8 @@ import java.util.List;
  */
 record NativeWait(String method, String place, boolean timed) {
   private static final List<String> LIBRARIES = List.of("java.", "jdk.", "sun.", "io.callboard.sdk.internal.");
+  private static final String WORKFLOW = Workflow.class.getName();
+  private static final String WORKFLOW_MEMBER = WORKFLOW + "$";
 
   static NativeWait of(Thread thread) {
     boolean timed = thread.getState() == Thread.State.TIMED_WAITING;
@@ -24,11 +26,15 @@ record NativeWait(String method, String place, boolean timed) {
     return of(thrown.getStackTrace(), "", false).place();
   }
 
+  static boolean isApplication(String type) {
+    return LIBRARIES.stream().noneMatch(type::startsWith) && !type.equals(WORKFLOW) && !type.startsWith(WORKFLOW_MEMBER);
+  }
+
   private static NativeWait of(StackTraceElement[] frames, String fallback, boolean timed) {
     String method = fallback;
     for (StackTraceElement frame : frames) {
       String type = frame.getClassName();
-      if (LIBRARIES.stream().noneMatch(type::startsWith) && !type.split("\\$")[0].equals(Workflow.class.getName())) {
+      if (isApplication(type)) {
         return new NativeWait(method, frame.getFileName() + ":" + frame.getLineNumber(), timed);
       }
       method = type.substring(type.lastIndexOf('.') + 1).replace("BranchFuture", "CompletableFuture") + "." + frame.getMethodName();

@@ -39,6 +39,12 @@ final class ReplayNotices {
     send("FOREIGN_WAIT", construct + " depends on an event that a replay cannot repeat; " + remedy, blocks);
   }
 
+  void nativeValue(NativeValues.Finding value) {
+    String finding = value.place() + " uses " + value.call() + " outside a step, so a replay gets another value; ";
+    String remedy = value.isClock() ? "use wf.now, or System.nanoTime for a metric" : "generate the value in a step";
+    send(value.isClock() ? "NATIVE_CLOCK" : "NATIVE_RANDOM", finding + remedy, false);
+  }
+
   void unreadSignal(String wait) {
     String finding = "\"" + wait + "\" has received a signal in a branch that lost a race, and the function has not read that branch's result";
     send("OVERLAPPING_WAITS", finding + "; cancel the losers, wait for them again, or use wf.race", false);

@@ -117,9 +117,11 @@ final class WorkflowRequests {
 
   /** Runs an action of the function with the lock. The name is empty for the end of the function or a restart. */
   <T> T enter(String name, Function<Participant, T> action) {
+    List<NativeValues.Finding> nativeValues = NativeValues.onStack();
     return scheduler.compute(() -> {
       Participant caller = scheduler.caller();
       if (!scheduler.isClosed()) {
+        nativeValues.forEach(notices::nativeValue);
         checkWakeUp(caller, name);
       } else if (mayMiss && !caller.interrupted) {
         mayMiss = false;
