@@ -6,6 +6,7 @@ import signal as signals
 import pytest
 
 from programs import (
+    call,
     catch,
     child,
     fail,
@@ -128,10 +129,89 @@ def test_an_undo_acquires_the_lock_that_its_run_has_released(app, key, lock):
     assert (run.failure(), run.undone(), reasons(run)) == ("NO", [("a", 1)], [])
 
 
-def test_an_undo_that_lacks_its_second_lock_is_reported(app, key):
-    locks = [limit(it, f"{key}-{it}", concurrency=1) for it in "xy"]
-    run = app.start(*locks, step("a", undo={}), op("release", "x"), op("release", "y"), fail("NO"))
-    assert (run.failure(), reasons(run)) == ("NO", ["PERMIT_MISSING"])
+@pytest.mark.parametrize("taken", "abcdef")
+def test_an_undo_acquires_all_its_locks(app, key, taken):
+    locks = {it: limit(it, f"{key}-{it}", concurrency=1) for it in "abcdef"}
+    own = locks["f"]["limit"]
+    work = [*(locks[it] for it in "abcde"), step("work", value=1, limit=own, undo={})]
+    run = app.start(*work, *(op("release", it) for it in "abcde"), signal("go"), fail("NO"))
+    run.waits("go")
+    holder = app.start(locks[taken], signal("end")).waits("end")
+    run.signal("go")
+    assert run.suspends("$undo/work").undone() == []
+    holder.signal("end")
+    assert (run.failure(), run.undone(), reasons(run)) == ("NO", [("work", 1)], [])
+    app.start(*locks.values()).result()
+
+
+def test_no_run_enters_a_section_that_is_half_undone(app, key):
+    slot = limit("slot", key, concurrency=1)
+    section = [slot, step("a", undo={}), step("b", undo={"until": key}), RELEASE]
+    run = app.start(step("before", undo={"until": f"{key}-end"}), *section, fail("NO"))
+    run.logs("b", "undo")
+    other = app.start(slot, signal("never")).suspends("slot")
+    app.release(key)
+    other.waits("never")
+    assert run.logs("before", "undo").names("undo") == ["b", "a", "before"]
+    app.release(f"{key}-end")
+    assert (run.failure(), reasons(run)) == ("NO", [])
+
+
+@pytest.mark.parametrize("is_released", [True, False])
+def test_the_undo_of_a_call_acquires_its_lock(app, key, is_released):
+    slot = limit("slot", key, concurrency=1)
+    work = call("a", f"Ledger/{key}/add", 5, undo="subtract")
+    run = app.start(slot, work, RELEASE, signal("go"), fail("NO")).waits("go")
+    holder = app.start(slot, signal("end")).waits("end")
+    before = app.ledger(key)
+    run.signal("go")
+    run.suspends("$undo/a")
+    assert app.ledger(key) == before
+    if is_released:
+        holder.signal("end")
+    else:
+        app.node.advance(301_000)
+    assert (run.failure(), reasons(run)) == ("NO", [] if is_released else ["PERMIT_MISSING"])
+    assert app.ledger(key) != before
+
+
+def test_the_undos_of_parallel_branches_take_their_locks_in_one_order(app, key):
+    def start(*names):
+        locks = [[limit(it, f"{key}-{it}", concurrency=1)] for it in names]
+        work = [step("a", undo={}), *(op("release", it) for it in names)]
+        return app.start(parallel(*locks), *work, signal("go"), fail("NO")).waits("go")
+
+    runs = [start("x", "y"), start("y", "x")]
+    both = [limit(it, f"{key}-{it}", concurrency=1) for it in "xy"]
+    holder = app.start(*both, signal("end")).waits("end")
+    for run in runs:
+        run.signal("go")
+        run.suspends("$undo/a")
+    holder.signal("end")
+    assert [(it.failure(), reasons(it)) for it in runs] == [("NO", [])] * 2
+
+
+@pytest.mark.parametrize("lock", LOCKS)
+def test_a_lock_protects_a_later_scope_with_a_limit_of_its_own(app, key, lock):
+    acquire, release = LOCKS[lock](key)
+    pay = scope("pay", limit("slot", f"{key}-rate", rate=100), step("a", undo={}))
+    run = app.start(acquire, pay, release, signal("go"), fail("NO")).waits("go")
+    holder = app.start(limit("slot", key, concurrency=1), signal("end")).waits("end")
+    run.signal("go")
+    assert run.waits("$undo/pay/a", "queued").undone() == []
+    holder.signal("end")
+    assert (run.failure(), reasons(run)) == ("NO", [])
+
+
+@pytest.mark.parametrize("is_contended", [True, False])
+def test_an_undo_gives_up_an_inner_lock_only_to_end_a_deadlock(app, key, is_contended):
+    outer, inner = (limit(it, f"{key}-{it}", concurrency=1) for it in ("outer", "inner"))
+    work = [step("a", undo={}), op("release", "outer"), signal("go"), fail("NO")]
+    run = app.start(outer, inner, *work).waits("go")
+    other = app.start(*[outer] * is_contended, inner).waits("inner")
+    run.signal("go")
+    assert (run.failure(), reasons(run)) == ("NO", ["PERMIT_RELEASED"] * is_contended)
+    other.result()
 
 
 @pytest.mark.parametrize("is_own", [True, False])
@@ -171,6 +251,34 @@ def test_a_permit_waits_for_a_stopped_child(app, key, ending):
     assert reasons(parent) == []
 
 
+@pytest.mark.parametrize("ending", ["return", "release", "terminate"])
+def test_a_permit_waits_for_a_stopped_call(app, key, ending):
+    slot = limit("slot", key, concurrency=1)
+    work = race("r", work=[call("c", f"Ledger/{key}/first")], stop=[signal("stop")])
+    run = app.start(slot, work, *[RELEASE, signal("never")] * (ending == "release"))
+    run.waits("r/work/c").call("terminate" if ending == "terminate" else "signal.stop")
+    run.until(lambda state: "permits" not in state)
+    waiter = app.start(slot).suspends("slot")
+    app.node.call(f"Ledger/{key}/add", 1)
+    waiter.result()
+
+
+@pytest.mark.parametrize("lock", LOCKS)
+@pytest.mark.parametrize("loser", [signal("never"), step("slow", until="never")])
+def test_a_released_permit_waits_for_the_clean_up_of_a_loser(app, key, lock, loser):
+    acquire, release = LOCKS[lock](key)
+    clean_up = shielded(step("first", throws=1, pause_ms=3000), step("last", until=key))
+    work = race("r", work=[catch(loser), clean_up], stop=[signal("stop")])
+    run = app.start(acquire, work, release, signal("never")).waits(f"r/work/{loser['name']}")
+    waiter = app.start(limit("slot", key, concurrency=1)).suspends("slot")
+    run.signal("stop")
+    run.logs("r/work/last")
+    waiter.suspends("slot")
+    app.release(key)
+    waiter.result()
+    assert reasons(run) == []
+
+
 def test_a_permit_stops_waiting_for_a_child_that_needs_it(app, key):
     slot = limit("slot", key, concurrency=1)
     work = child("c", catch(signal("never")), shielded(slot), id=key)
@@ -193,6 +301,14 @@ def test_a_child_that_waits_for_the_permit_of_an_ancestor_is_reported(app, key, 
     run = app.start(slot, work) if is_first else app.start(parallel([work], [step("a"), slot]))
     run.until(lambda state: "permits" in state)
     app.run(key).waits("go").signal("go")
+    run.until(lambda state: "warnings" in state)
+    assert reasons(run) == ["CHILD_NEEDS_PERMIT"]
+
+
+def test_a_child_reports_each_limit_for_which_it_waits(app, key):
+    other, slot = (limit(it, f"{key}-{it}", concurrency=1) for it in ("other", "slot"))
+    app.start(other, signal("never")).waits("never")
+    run = app.start(slot, child("c", parallel([other], [slot])))
     run.until(lambda state: "warnings" in state)
     assert reasons(run) == ["CHILD_NEEDS_PERMIT"]
 
@@ -238,9 +354,11 @@ def test_a_new_key_of_a_held_permit_is_reported(app, key, is_held):
     assert reasons(run) == ["PERMIT_MISSING"] * is_held
 
 
-def test_a_frozen_host_causes_no_burst_of_a_rate(app, key):
+@pytest.mark.parametrize("is_own", [True, False])
+def test_a_frozen_host_causes_no_burst_of_a_rate(app, key, is_own):
     rate = {"key": key, "rate": 1, "period_ms": 1000}
-    runs = [app.start(step("a", limit=rate)) for _ in range(14)]
+    program = [step("a", limit=rate)] if is_own else [limit("slot", **rate), step("a")]
+    runs = [app.start(*program) for _ in range(14)]
     runs[-1].until(lambda state: not state.get("active"))
     with frozen(app.hosts["v1"]):
         wait_seconds(10)

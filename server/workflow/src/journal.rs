@@ -14,6 +14,8 @@ pub(crate) const ON_RETRY: &str = "onRetry";
 pub(crate) const REPLACES_CHILD: &str = "replacesChild";
 /// The child can continue, but only by force.
 pub(crate) const REPEATS_STEP: &str = "repeatsStep";
+/// The entry in the metadata of a child's error that says that the child may have taken effect. The parent removes it.
+pub(crate) const MAY_HAVE_EFFECT: &str = "mayHaveEffect";
 
 /// The kind of an entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -143,6 +145,9 @@ pub struct Entry {
     /// True in a new entry if a step with a single attempt has failed, but may have taken effect.
     #[serde(skip)]
     pub(crate) is_unrepeatable: bool,
+    /// The same for any operation.
+    #[serde(skip)]
+    pub(crate) is_uncertain: bool,
     /// The metadata of the call that started the run.
     #[serde(skip_serializing_if = "is_default")]
     pub metadata: Metadata,

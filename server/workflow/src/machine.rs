@@ -18,7 +18,6 @@ mod delivery;
 mod dropped_fields;
 mod dropped_signals;
 mod ending;
-pub(crate) mod ending_children;
 pub(crate) mod errors;
 mod execution;
 mod execution_number;
@@ -37,6 +36,7 @@ mod late_outcomes;
 mod late_reports;
 mod lifecycle;
 pub(crate) mod limiter;
+mod loser_permits;
 mod matching;
 pub(crate) mod operations;
 mod order;
@@ -60,6 +60,7 @@ pub(crate) mod stragglers;
 mod stuck;
 mod tentative;
 mod turn_result;
+pub(crate) mod unanswered;
 mod unclaimed;
 mod undo_limits;
 mod undo_stack;
@@ -258,7 +259,7 @@ impl Run {
     pub fn discard(&mut self, cx: &mut Context<'_>) {
         let _has_finished = self.terminate(cx, "it was deleted", "");
         self.state.stragglers.clear(cx);
-        self.state.ending_children.clear();
+        self.state.unanswered.clear();
     }
 
     /// Continues a failed run, or ends the delays of an unfinished one.

@@ -116,7 +116,7 @@ pub struct Pending {
     /// The concurrency, the rate and the period of the requested permit.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) limit: Option<(u32, u32, u64)>,
-    /// When a step's permit arrived, without the test clock's offset.
+    /// When the unused permit arrived, without the test clock's offset.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) granted_at: i64,
     /// True if the next attempt has already exchanged a stale permit.
@@ -125,6 +125,9 @@ pub struct Pending {
     /// When an undo stops waiting for the permit of its next attempt.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) permit_deadline: Option<i64>,
+    /// True if an undo has requested its permit for the run, and not for one attempt.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) acquires_for_run: bool,
     /// True for a limit in front of stored operations: a deploy has added it, or a retry or a fork needs its permit again.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) in_replay: bool,
@@ -207,6 +210,15 @@ impl Pending {
     pub(crate) fn stall(&mut self, now: Now) {
         let started_at = self.timeout_at.saturating_sub_unsigned(self.timeout_ms);
         self.delay.stall(self.since.max(started_at.saturating_add_unsigned(now.offset_ms)));
+    }
+
+    pub(crate) fn has_rate(&self) -> bool {
+        self.limit.is_some_and(|(_, rate, _)| rate > 0)
+    }
+
+    /// Returns the concurrency of the requested permit, or 0.
+    pub(crate) fn concurrency(&self) -> u32 {
+        self.limit.map_or(0, |(concurrency, ..)| concurrency)
     }
 
     pub(crate) fn is_compensation(&self) -> bool {

@@ -10,8 +10,8 @@ use serde_json::json;
 
 use crate::{
     machine::{
-        custom_status::StoredStatus, ending_children::EndingChildren, errors::Repair,
-        operations::Operations, returned_permits::ReturnedPermits, stragglers::Stragglers,
+        custom_status::StoredStatus, errors::Repair, operations::Operations,
+        returned_permits::ReturnedPermits, stragglers::Stragglers, unanswered::Unanswered,
     },
     message::Waiter,
     pending::Pending,
@@ -192,11 +192,20 @@ pub struct RunState {
     /// True if the run has told its parents that an outage has delayed it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) is_behind: bool,
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub(crate) ending_children: EndingChildren,
+    #[serde(default, skip_serializing_if = "is_default", rename = "endingChildren")]
+    pub(crate) unanswered: Unanswered,
     /// True once an undo has stopped waiting for its permit.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) has_missed_permit: bool,
+    /// The number of permits that undos have requested.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) undo_permits: u64,
+    /// True if a step, a call, a tell or a child has ended.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) has_effects: bool,
+    /// True if such an operation has failed, but may have taken effect.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) has_uncertain_effect: bool,
 }
 
 /// A problem that does not stop the run.
@@ -324,13 +333,24 @@ impl RunState {
         let retry_at = self.blocked.as_ref().and_then(|blocked| blocked.retry_at);
         // Most operations end long before their deadline, so they get a timer only when the run is suspended.
         let waits = self.waiting.next_due(!self.active);
-        let stopped = [self.stragglers.next_due(), self.ending_children.next_due()];
+        let stopped = [self.stragglers.next_due(), self.unanswered.next_due()];
         [waits, retry_at, self.expires_at].into_iter().chain(stopped).flatten().min()
     }
 
     /// Returns true if the function holds permits of `limit`, or has released some that are still in use.
     pub(crate) fn has_permits(&self) -> bool {
         !self.permits.is_empty() || !self.returned_permits.is_empty()
+    }
+
+    /// Returns true if the run has ended without a result, and may have left an effect that its parent must compensate. Like
+    /// a step, a run that fails with an error of its own counts as having had none.
+    pub(crate) fn may_have_left_effect(&self) -> bool {
+        match self.status {
+            Status::Terminated => true,
+            _ if self.compensated => false,
+            Status::Cancelled => self.has_effects,
+            _ => self.has_uncertain_effect,
+        }
     }
 
     pub(crate) fn has_native_concurrency(&self) -> bool {

@@ -230,7 +230,7 @@ impl CatchUp {
             }
             Due::At(deadline) => {
                 let signals = waits.filter_map(|it| history.signals.arrived_at(&it.target));
-                let outcome = history.peek().map(|(_, it)| it.at.saturating_sub(it.late_ms));
+                let outcome = history.peek().map(|(_, it)| it.occurred_at());
                 let mut events = signals.chain(outcome).chain(history.decisions.cancelling_since());
                 if events.any(|at| at <= deadline) {
                     return None;

@@ -21,7 +21,7 @@ use super::{
     host::HostLink,
     idle::{self, Divergence},
     last_request::{LastRequest, check_refused},
-    lifecycle, matching, own_permits,
+    lifecycle, loser_permits, matching, own_permits,
     permits::{self, ExpectedReleases, HoldAndWait},
     reports,
     request::{self, has_capacity, identify, is_journal_full},
@@ -256,7 +256,7 @@ impl Execution {
                     self.compensation.count_refusal();
                 }
                 match matching::check(cx, state, &mut self.history, request, (kind, &target)) {
-                    Ok(()) => self.attach(cx, state, asked),
+                    Ok(()) => self.attach(state, asked),
                     Err(blocked) => self.block(blocked),
                 }
             }
@@ -296,9 +296,11 @@ impl Execution {
     }
 
     /// Lets a request wait for a known operation.
-    fn attach(&mut self, cx: &mut Context<'_>, state: &mut RunState, asked: Asked) {
-        let Asked { mut request, rejection, .. } = asked;
-        self.delivery.limits.of_undos.apply(cx, state, &self.history, &mut request);
+    fn attach(&mut self, state: &RunState, asked: Asked) {
+        let Asked { request, rejection, .. } = asked;
+        if let Some(limits) = self.delivery.limits.of_undo(&self.history, &request) {
+            self.starter.undo_limits = limits;
+        }
         self.history.wait(&request.name, request.index);
         if let Some(details) = request.request
             && state.waiting.position(&request.name).is_some()
@@ -341,7 +343,7 @@ impl Execution {
         self.history.add_pending(&pending);
         let at = state.waiting.0.len();
         state.waiting.0.push(pending);
-        self.attach(cx, state, asked);
+        self.attach(state, asked);
         self.starter.start(cx, (state, at), &mut self.history, &mut self.host);
         self.sync(cx, state);
     }
@@ -394,6 +396,8 @@ impl Execution {
         if self.end.is_none() && self.deferred.first().is_none() && self.tentative.is_empty() {
             self.expected_releases.check(cx, state, &self.history, &mut self.host);
         }
+        let link = (&mut self.host, &self.delivery.pacing);
+        loser_permits::check(cx, state, (&self.history, &self.deferred), link);
         self.host.repeat_quick_check(cx);
         if !self.starter.attempts.has_own() && self.end.is_none() {
             self.end = self.check_idle(cx, state);

@@ -40,6 +40,8 @@ pub(super) struct History {
     pub(super) is_repaired: bool,
     /// The entry of that retry or fork, or 0.
     pub(super) repaired_at: u64,
+    /// The longest delay of an outcome.
+    pub(super) delay_ms_max: i64,
     /// When an earlier execution last began an operation.
     pub(super) acted_at: i64,
     pub(super) checkpoints: Checkpoints,
@@ -104,14 +106,17 @@ impl History {
         let number = self.len;
         let rank = Rank::of(number, &entry);
         self.len += 1;
-        if matches!(entry.event, Event::Started | Event::Retried | Event::Forked) {
+        let is_repair = matches!(entry.event, Event::Retried | Event::Forked);
+        if is_repair || entry.event == Event::Started {
             self.resumed_at = entry.at.saturating_sub(entry.delay_ms);
         }
-        if matches!(entry.event, Event::Retried | Event::Forked) {
+        if is_repair {
             self.repaired_at = number;
         }
-        self.is_repaired = matches!(entry.event, Event::Retried | Event::Forked)
-            || self.is_repaired && entry.kind.is_none();
+        self.is_repaired = is_repair || self.is_repaired && entry.kind.is_none();
+        if entry.event == Event::Ended {
+            self.delay_ms_max = self.delay_ms_max.max(entry.delay_ms);
+        }
         match entry.event {
             Event::Started => {
                 self.input = entry.value.unwrap_or_default();

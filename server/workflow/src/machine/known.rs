@@ -28,6 +28,8 @@ pub(super) struct Known {
     pub(super) follows_retried_error: bool,
     /// True if the code must request the operation before it may begin a new one.
     pub(super) is_required: bool,
+    /// When the operation began.
+    pub(super) since: i64,
     /// The place of the operation's outcome.
     pub(super) ended: Option<Rank>,
     /// The time of that outcome.
@@ -65,6 +67,7 @@ impl Known {
             lacks_undo: !entry.undo && entry.error.is_none(),
             follows_retried_error: entry.is_optional,
             is_required: !is_optional,
+            since: entry.since,
             ended: None,
             ended_at: 0,
             occurred: 0,
@@ -72,6 +75,13 @@ impl Known {
             outcome: None,
             waiter: None,
         }
+    }
+
+    /// Returns true if both operations were in progress at one time.
+    pub(super) fn overlaps(&self, other: &Self) -> bool {
+        let ends_after =
+            |first: &Self, second: &Self| first.ended.is_none() || first.ended_at > second.since;
+        ends_after(self, other) && ends_after(other, self)
     }
 
     /// Returns true if the code must request the operation, and has not done so.

@@ -212,6 +212,9 @@ impl Event {
 
     /// Checks the operations that have ended while a slow host was still reacting to an earlier event.
     fn find_overtaken_outcome(&self, history: &History) -> Option<String> {
+        if history.delay_ms_max - self.delay_ms < GAP_MS_MIN {
+            return None;
+        }
         let mut later = history.awaited_outcomes().skip(1).take(limits::RUN_PENDING_MAX);
         let overtaken = later.find(|it| {
             // A cancellation has ended such an operation, so the time of its entry is not a due time.

@@ -77,7 +77,7 @@ impl LastRequest {
         }
         let overdue = state.waiting.iter().position(|it| has_lost(it, history) && !it.undo);
         let Some(at) = overdue else { return false };
-        lifecycle::note_stopped_children(state);
+        lifecycle::note_unanswered(state);
         state.waiting.end(cx, at, OperationOutcome::Uncertain(Stop::Abandoned.error()));
         true
     }

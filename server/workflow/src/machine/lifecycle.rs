@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     context::{Context, Count},
-    journal::{Entry, Event, Kind, ON_RETRY, REPEATS_STEP, REPLACES_CHILD},
+    journal::{Entry, Event, Kind, MAY_HAVE_EFFECT, ON_RETRY, REPEATS_STEP, REPLACES_CHILD},
     message::{Message, Waiter},
     pending::{Pending, Phase, Stop},
     state::{Blocked, Recorded, RunState, Status, Warning},
@@ -62,10 +62,12 @@ pub(super) fn append(cx: &mut Context<'_>, state: &mut RunState) -> Vec<Entry> {
     std::mem::take(&mut cx.changes.entries)
 }
 
-/// Copies the facts that a retry needs from the new entries to the state.
+/// Copies the facts that a retry or a parent needs from the new entries to the state.
 fn note_entries(cx: &Context<'_>, state: &mut RunState) {
     for (entry, number) in cx.changes.entries.iter().zip(state.entries..) {
         let recorded = || Recorded { name: entry.name.clone(), entry: number };
+        state.has_effects |= entry.event == Event::Ended && has_effect(entry);
+        state.has_uncertain_effect |= entry.is_uncertain;
         if entry.is_unrepeatable || entry.effect_of_retry().is_some() {
             state.unrepeatable = Some(recorded());
         } else if entry.has_received_signal() {
@@ -84,16 +86,11 @@ pub(super) fn summarise(cx: &mut Context<'_>, state: &mut RunState) {
         state.warnings.retain(|it| it.reason != CHILD_BLOCKED && it.reason != CHILD_NEEDS_PERMIT);
     }
     lag::update_parents(cx, state);
-    note_stopped_children(state);
+    note_unanswered(state);
     let operations = (state.token.as_str(), &state.waiting);
-    state.returned_permits.release_unused(
-        cx,
-        operations,
-        &state.stragglers,
-        &mut state.ending_children,
-    );
+    state.returned_permits.release_unused(cx, operations, &state.stragglers, &mut state.unanswered);
     if !state.has_permits() {
-        state.ending_children.clear();
+        state.unanswered.clear();
     }
     state.stragglers.prune(&state.token, &state.waiting, !state.returned_permits.is_empty());
     let has_compensated = state.compensated && state.failed_from.is_some();
@@ -102,12 +99,10 @@ pub(super) fn summarise(cx: &mut Context<'_>, state: &mut RunState) {
     }
 }
 
-/// Lets the run's permits wait for its stopped children, even after their operations have ended.
-pub(super) fn note_stopped_children(state: &mut RunState) {
+/// Lets the run's permits wait for its stopped calls and children, even after their operations have ended.
+pub(super) fn note_unanswered(state: &mut RunState) {
     if state.has_permits() {
-        state
-            .ending_children
-            .add(&state.token, state.waiting.iter().filter(|it| it.stop.is_some()));
+        state.unanswered.add(&state.token, state.waiting.iter().filter(|it| it.stop.is_some()));
     }
 }
 
@@ -150,11 +145,11 @@ pub(super) fn on_timer(cx: &mut Context<'_>, state: &mut RunState) {
     cx.changes.delete |= state.expires_at.is_some_and(|at| at <= cx.now.wall);
     if cx.changes.delete {
         state.stragglers.clear(cx);
-        state.ending_children.clear();
+        state.unanswered.clear();
     }
-    if let Some(name) = state.ending_children.on_due(cx) {
+    if let Some(name) = state.unanswered.on_due(cx) {
         let text = format!(
-            "the stopped child {name:?} has not ended within {} s, so the run's permit no longer waits for it. It may \
+            "the stopped operation {name:?} has not ended within {} s, so the run's permit no longer waits for it. It may \
              overlap the next holder",
             limits::CLEAN_UP_PERMIT_WAIT_MAX_MS / 1_000
         );
@@ -266,6 +261,9 @@ pub(super) fn reply_to_parent(cx: &mut Context<'_>, state: &RunState, parent: &W
             };
             error.metadata.remove(ON_RETRY);
             error.metadata.extend(effect.map(|effect| (ON_RETRY.into(), effect.into())));
+            if state.may_have_left_effect() && !cx.has_old_nodes {
+                error.metadata.insert(MAY_HAVE_EFFECT.into(), "true".into());
+            }
         }
         cx.send(parent.actor.clone(), &Message::Reply(parent.ticket.clone(), outcome));
     }
@@ -344,6 +342,7 @@ pub(super) fn block(cx: &mut Context<'_>, state: &mut RunState, mut blocked: Box
         state.waiting.lose_attempt(cx, at, true);
     }
     permits::decline_unused(cx, state);
+    state.returned_permits.iter_mut().for_each(|it| it.end_clean_up(cx));
     blocked.since = state.blocked.as_ref().map_or(cx.now.wall, |before| before.since);
     schedule_try(cx, &mut blocked);
     if state.blocked.is_none() {
@@ -378,7 +377,7 @@ pub(super) fn on_imported(cx: &mut Context<'_>, state: &mut RunState, replaces_r
     }
     let peers = state.waiting.0.iter_mut().filter_map(|it| it.peer.as_mut());
     let permits = state.permits.iter_mut().chain(state.stragglers.permits_mut());
-    let permits = permits.chain(state.returned_permits.permits_mut());
+    let permits = permits.chain(state.returned_permits.iter_mut().map(|it| &mut it.permit));
     let links = state.parents.iter_mut().chain(permits).map(|it| &mut it.actor);
     for address in peers.chain(links).filter(|it| it.system != cx.actor[0]) {
         cx.actor[0].clone_into(&mut address.system);
@@ -406,22 +405,22 @@ pub(super) fn forget_journal(cx: &mut Context<'_>, state: &mut RunState) {
     state.unrepeatable = None;
 }
 
-/// Forgets the operations and returns the permits. A running attempt or a stopped child keeps them until it ends.
+/// Forgets the operations and returns the permits. A running attempt, a call or a stopped child keeps them until it ends.
 fn clear_operations(cx: &mut Context<'_>, state: &mut RunState, cancels_children: bool) {
     let has_permits = state.has_permits();
-    let stopped =
-        state.waiting.iter().filter(|it| has_permits && (cancels_children || it.stop.is_some()));
-    state.ending_children.add(&state.token, stopped);
+    let is_detached =
+        |it: &Pending| it.kind == Kind::Child && !cancels_children && it.stop.is_none();
+    let stopped = state.waiting.iter().filter(|it| has_permits && !is_detached(it));
+    state.unanswered.add(&state.token, stopped);
     let running = state.waiting.0.iter_mut().filter(|it| it.state == Phase::Running);
     for pending in running.filter(|it| has_permits || it.peer.is_some()) {
         state.stragglers.add_running(cx, &state.token, pending);
     }
     state.waiting.clear(cx, cancels_children);
     state.permit_tickets.clear();
+    state.returned_permits.iter_mut().for_each(|it| it.end_clean_up(cx));
     for permit in std::mem::take(&mut state.permits) {
-        let token = state.token.clone();
-        let returned =
-            ReturnedPermit { permit, token, scope: String::new(), held: 0..=cx.now.wall };
+        let returned = ReturnedPermit::new(permit, &state.token, "", 0..=cx.now.wall);
         state.returned_permits.add(cx, returned);
     }
 }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     context::{Context, Count, Now},
-    journal::{Entry, Event, Kind},
+    journal::{Entry, Event, Kind, MAY_HAVE_EFFECT},
     message::{Message, Outgoing, PermitRequest, Waiter},
     pending::{Disconnect, Pending, Phase, Stop},
     value::{Failure, Value, shortened},
@@ -71,8 +71,9 @@ impl Operations {
         if pending.group > 0 && pending.stop.is_none() {
             self.overtake(&pending);
         }
-        entry.is_unrepeatable = (pending.single_attempt || pending.invalid_result.is_some())
-            && matches!(outcome, Outcome::Uncertain(_));
+        entry.is_uncertain = matches!(outcome, Outcome::Uncertain(_));
+        entry.is_unrepeatable =
+            entry.is_uncertain && (pending.single_attempt || pending.invalid_result.is_some());
         entry.undo &= !matches!(outcome, Outcome::Rejected(_));
         cx.record(match outcome {
             Outcome::Value(value) => Entry { value: Some(value), ..entry },
@@ -249,7 +250,7 @@ impl Operations {
                 if !pending.last_error.starts_with(ErrorKind::StepTimedOut.reason()) {
                     pending.delay.stall(due);
                 }
-            } else if pending.kind == Kind::Call {
+            } else if pending.kind == Kind::Call && pending.state != Phase::Queued {
                 let text = match pending.due_at {
                     Some(_) => "the run was exported during the call, which may have been applied",
                     None => "the call has had no outcome for 30 days; it may still be applied",
@@ -305,12 +306,13 @@ impl Operations {
                 let pause_ms = policy.pause_after(pending.attempts).unwrap_or(policy.pause_max_ms);
                 self.retry(cx, at, error, pause_ms);
             }
-            Err(mut error)
-                if let (Kind::Child, Some(child)) = (pending.kind, &pending.peer)
-                    && error.reason == ErrorKind::RunCancelled.reason() =>
-            {
-                error.message = format!("the child {child} has no result: {}", error.message);
-                self.end(cx, at, Outcome::Rejected(error));
+            Err(mut error) if let (Kind::Child, Some(child)) = (pending.kind, &pending.peer) => {
+                if error.reason == ErrorKind::RunCancelled.reason() {
+                    error.message = format!("the child {child} has no result: {}", error.message);
+                }
+                let is_uncertain = error.metadata.remove(MAY_HAVE_EFFECT).is_some();
+                let outcome = if is_uncertain { Outcome::Uncertain } else { Outcome::Rejected };
+                self.end(cx, at, outcome(error));
             }
             Err(error) if may_have_effect(&error) => self.end(cx, at, Outcome::Uncertain(error)),
             Err(error) => self.end(cx, at, Outcome::Rejected(error)),
@@ -328,7 +330,10 @@ impl Operations {
     /// Asks the children and limits again, and gives up the calls that an import has lost.
     pub(crate) fn repeat_requests(&mut self, cx: &mut Context<'_>) {
         for pending in self.0.iter_mut().filter(|it| awaits_message(it)) {
-            if pending.kind != Kind::Call || pending.due_at.is_some() {
+            if pending.kind != Kind::Call
+                || pending.state == Phase::Queued
+                || pending.due_at.is_some()
+            {
                 pending.due_at = Some(cx.now.wall);
             }
         }
@@ -384,9 +389,9 @@ fn give_up_permit(cx: &mut Context<'_>, undo: &mut Pending) {
     undo.permit_deadline = Some(0);
 }
 
-/// Returns a step's permit. A request that is still queued stays at the limiter, and its permit is declined later.
+/// Returns an operation's permit. A request that is still queued stays at the limiter, and its permit is declined later.
 fn release_permit(cx: &mut Context<'_>, pending: &mut Pending) {
-    if pending.kind == Kind::Step
+    if pending.kind != Kind::Child
         && let Some(limiter) = pending.peer.take()
     {
         let ticket = std::mem::take(&mut pending.ticket);

@@ -5,6 +5,7 @@ use callboard_proto::host::v1::{StepOperation, WorkflowRequest, workflow_request
 use super::{
     history::History,
     operations::Outcome,
+    permits,
     sending::{limiter_of, release_permit},
 };
 use crate::{
@@ -65,6 +66,16 @@ pub(super) fn prepare_step(
 /// Checks an idle function. Passes on the permit of a limit that a deploy has renamed, or has moved to a step that is
 /// already queued. Returns true if there was one.
 pub(super) fn reuse(cx: &mut Context<'_>, state: &mut RunState, history: &History) -> bool {
+    let is_unused = |it: &Pending| {
+        it.kind == Kind::Limit
+            && it.state == Phase::Ready
+            && it.peer.is_some()
+            && !history.is_requested(&it.name)
+    };
+    if let Some(at) = state.waiting.0.iter().position(is_unused) {
+        permits::hand_to_function(cx, state, at);
+        return true;
+    }
     let mut found = None;
     for (at, pending) in state.waiting.iter().enumerate() {
         if pending.state != Phase::Queued || !history.is_requested(&pending.name) {
@@ -79,7 +90,7 @@ pub(super) fn reuse(cx: &mut Context<'_>, state: &mut RunState, history: &Histor
     }
     let Some((at, old_name)) = found else { return false };
     let pending = &state.waiting.0[at];
-    if pending.kind == Kind::Step {
+    if pending.kind != Kind::Limit {
         release_permit(cx, state, history, &old_name);
     } else if let Some(ticket) = state.permit_tickets.remove(&old_name) {
         // Returning the permit would admit another run in the middle of this one's work.
@@ -93,7 +104,7 @@ pub(super) fn reuse(cx: &mut Context<'_>, state: &mut RunState, history: &Histor
 pub(super) fn deadlock(state: &RunState) -> Option<Box<Blocked>> {
     let is_stuck = |pending: &Pending| {
         let held = state.permits.iter().filter(|it| Some(&it.actor) == pending.peer.as_ref());
-        let concurrency = pending.limit.map_or(0, |(concurrency, ..)| concurrency as usize);
+        let concurrency = pending.concurrency() as usize;
         pending.state == Phase::Queued && (1..=held.count()).contains(&concurrency)
     };
     let first = state.waiting.0.first().filter(|_| state.waiting.iter().all(is_stuck))?;

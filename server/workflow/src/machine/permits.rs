@@ -5,18 +5,18 @@ use std::collections::BTreeSet;
 use callboard_proto::host::v1::{WorkflowRequest, workflow_request::Request};
 use callboard_types::limits;
 
-use super::{history::History, host::HostLink, lifecycle::warn};
+use super::{history::History, host::HostLink, lifecycle::warn, operations::Outcome};
 use crate::{
     context::Context,
     journal::Kind,
-    message::Message,
+    message::{Message, Waiter},
     pending::{Pending, Phase},
     state::{Blocked, RunState},
 };
 
 /// How long a replay that holds a permit waits for another before its other branches continue, in milliseconds.
 const HOLD_AND_WAIT_MS: i64 = 5_000;
-/// How long after its grant a step may still use the permit of a rate, in milliseconds.
+/// How long after its grant the permit of a rate may still be used, in milliseconds.
 const FRESH_MS: i64 = 2_000;
 
 pub(super) fn is_limit(request: &WorkflowRequest) -> bool {
@@ -36,42 +36,75 @@ pub(super) fn too_many() -> Box<Blocked> {
     Blocked::new("INVALID_OPERATION", text)
 }
 
-/// Returns the permits of the steps that a blocked run cannot start.
+/// Handles the permit for which the operation at this position is queued.
+pub(super) fn on_grant(cx: &mut Context<'_>, state: &mut RunState, at: usize) {
+    let pending = &mut state.waiting.0[at];
+    pending.permit_deadline = None;
+    let may_become_stale = can_requeue(cx, pending) && !state.active;
+    if cx.lacks_hosts && can_requeue(cx, pending) {
+        // Such permits would pile up, and be used all at once.
+        forfeit(cx, pending);
+    } else if pending.kind == Kind::Limit && !may_become_stale {
+        hand_to_function(cx, state, at);
+    } else {
+        pending.state = Phase::Ready;
+        pending.due_at = None;
+        pending.granted_at = cx.now.real();
+        pending.delay.stall(cx.now.wall);
+    }
+}
+
+/// Ends the `limit` at this position, which has its permit.
+pub(super) fn hand_to_function(cx: &mut Context<'_>, state: &mut RunState, at: usize) {
+    hand_to_run(state, at, state.waiting.0[at].name.clone());
+    state.waiting.end(cx, at, Outcome::Empty);
+}
+
+/// Lets the run hold the permit of the operation at this position, under this name.
+pub(super) fn hand_to_run(state: &mut RunState, at: usize, name: String) {
+    let pending = &mut state.waiting.0[at];
+    let ticket = std::mem::take(&mut pending.ticket);
+    pending.limit = None;
+    if let Some(actor) = pending.peer.take() {
+        state.permit_tickets.insert(name, ticket.clone());
+        state.permits.push(Waiter { actor, ticket });
+    }
+}
+
+/// Returns the permits that a blocked run cannot use.
 pub(super) fn decline_unused(cx: &mut Context<'_>, state: &mut RunState) {
-    let is_unstarted = |it: &&mut Pending| it.kind == Kind::Step && it.state == Phase::Ready;
-    for step in state.waiting.0.iter_mut().filter(is_unstarted) {
-        if let Some(limiter) = step.peer.take() {
-            cx.send(limiter, &Message::Decline(std::mem::take(&mut step.ticket)));
+    let is_unstarted = |it: &&mut Pending| it.kind != Kind::Child && it.state == Phase::Ready;
+    for pending in state.waiting.0.iter_mut().filter(is_unstarted) {
+        if let Some(limiter) = pending.peer.take() {
+            cx.send(limiter, &Message::Decline(std::mem::take(&mut pending.ticket)));
         }
     }
 }
 
-/// Returns true if the operation cannot use a new permit of a rate now. Such permits would pile up, and be used all at once.
-pub(super) fn must_forfeit(cx: &Context<'_>, pending: &Pending) -> bool {
-    let has_rate = pending.limit.is_some_and(|(_, rate, _)| rate > 0);
+/// Returns true if the operation has requested the permit of a rate, and an execution can request it again.
+fn can_requeue(cx: &Context<'_>, pending: &Pending) -> bool {
     // A replay cannot request the permit of a limit again before it has passed that limit.
-    let can_repeat = pending.kind == Kind::Step || pending.ordered && !pending.in_replay;
-    cx.lacks_hosts && !cx.has_old_nodes && has_rate && can_repeat && pending.state == Phase::Queued
+    let can_repeat = pending.kind != Kind::Limit || pending.ordered && !pending.in_replay;
+    !cx.has_old_nodes && pending.has_rate() && can_repeat
 }
 
-/// Forfeits the permit of a rate that a stalled host has left unused, because such permits pile up too. An attempt does
-/// this only once, so that it also starts on a host that is always slow.
-pub(super) fn forfeit_if_stale(cx: &mut Context<'_>, step: &mut Pending) {
-    let has_rate = step.limit.is_some_and(|(_, rate, _)| rate > 0);
-    let is_stale = step.granted_at > 0 && cx.now.real() - step.granted_at > FRESH_MS;
-    if has_rate
+/// Forfeits the permit of a rate that a stalled host has left unused, because such permits pile up too. An operation does
+/// this only once for each attempt, so that it also starts on a host that is always slow.
+pub(super) fn forfeit_if_stale(cx: &mut Context<'_>, pending: &mut Pending) {
+    let is_stale = pending.granted_at > 0 && cx.now.real() - pending.granted_at > FRESH_MS;
+    if pending.has_rate()
         && is_stale
-        && step.state == Phase::Ready
-        && step.peer.is_some()
-        && !step.has_requeued
+        && pending.state == Phase::Ready
+        && pending.peer.is_some()
+        && !pending.has_requeued
     {
-        step.has_requeued = true;
-        forfeit(cx, step);
+        pending.has_requeued = true;
+        forfeit(cx, pending);
     }
 }
 
 /// Lets the next execution request another permit. Declining this one would empty the limit's whole queue.
-pub(super) fn forfeit(cx: &mut Context<'_>, pending: &mut Pending) {
+fn forfeit(cx: &mut Context<'_>, pending: &mut Pending) {
     let ticket = std::mem::take(&mut pending.ticket);
     if let Some(limiter) = pending.peer.take() {
         cx.send(limiter, &Message::Release(ticket));

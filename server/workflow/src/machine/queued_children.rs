@@ -12,12 +12,19 @@ use crate::{
 pub(super) const CHILD_NEEDS_PERMIT: &str = "CHILD_NEEDS_PERMIT";
 /// How many generations of ancestors are told. Runs can be each other's parents.
 const GENERATIONS_MAX: u32 = 8;
+/// How many limits one suspension reports. The others follow when those have been granted.
+const LIMITERS_MAX: usize = 16;
 
 /// Tells the parents of a run that is being suspended, and has therefore found no free permit.
 pub(super) fn report(cx: &mut Context<'_>, state: &RunState) {
     let queued = state.waiting.iter().filter(|it| it.state == Phase::Queued);
-    let mut limited = queued.filter(|it| it.limit.is_some_and(|(concurrency, ..)| concurrency > 0));
-    if let Some(limiter) = limited.find_map(|it| it.peer.clone()) {
+    let mut limiters = Vec::new();
+    for limiter in queued.filter(|it| it.concurrency() > 0).filter_map(|it| it.peer.as_ref()) {
+        if limiters.len() < LIMITERS_MAX && !limiters.contains(limiter) {
+            limiters.push(limiter.clone());
+        }
+    }
+    for limiter in limiters {
         tell_parents(cx, state, QueuedChild { run: cx.address(), limiter, generations: 0 });
     }
 }

@@ -5,13 +5,11 @@ use callboard_types::{CallError, ErrorKind, limits};
 use super::{
     lag,
     lifecycle::{check_input, end_due_waits, on_timer, reply_to_parent, wake, warn},
-    operations::Outcome,
     permits, queued_children,
     retry::retry_child,
 };
 use crate::{
     context::Context,
-    journal::Kind,
     message::{Message, Waiter},
     pending::{Pending, Phase},
     state::RunState,
@@ -32,7 +30,7 @@ pub(super) fn on_message(
     match message {
         Message::Wake => on_timer(cx, state),
         Message::Reply(ticket, reply) => {
-            state.ending_children.on_reply(cx, &ticket);
+            state.unanswered.on_reply(cx, &ticket);
             let is_awaited = state.waiting.on_reply(cx, &ticket, reply);
             if is_awaited {
                 wake(cx, state);
@@ -74,19 +72,9 @@ fn on_grant(cx: &mut Context<'_>, state: &mut RunState, permit: Waiter) {
         }
         return;
     };
-    let pending = &mut state.waiting.0[at];
-    pending.permit_deadline = None;
-    if permits::must_forfeit(cx, pending) {
-        permits::forfeit(cx, pending);
-    } else if pending.kind == Kind::Limit {
-        state.permit_tickets.insert(pending.name.clone(), permit.ticket.clone());
-        state.permits.push(permit);
-        state.waiting.end(cx, at, Outcome::Empty);
-    } else if pending.state == Phase::Queued {
-        pending.state = Phase::Ready;
-        pending.due_at = None;
-        pending.granted_at = cx.now.real();
-        pending.delay.stall(cx.now.wall);
+    // A limiter repeats its grants.
+    if state.waiting.0[at].state == Phase::Queued {
+        permits::on_grant(cx, state, at);
     }
     if state.blocked.is_some() && !state.active {
         permits::decline_unused(cx, state);

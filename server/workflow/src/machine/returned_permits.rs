@@ -1,12 +1,12 @@
-//! The permits of `limit` that the function no longer needs, but under which a stopped step or child may still be
-//! running. They are stored as JSON in the run's state, and fields may only be added.
+//! The permits of `limit` that the function no longer needs, but under which a stopped operation or a clean-up may
+//! still be running. They are stored as JSON in the run's state, and fields may only be added.
 
 use std::ops::RangeInclusive;
 
 use callboard_types::limits;
 use serde::{Deserialize, Serialize};
 
-use super::{ending_children::EndingChildren, operations::Operations, stragglers::Stragglers};
+use super::{operations::Operations, stragglers::Stragglers, unanswered::Unanswered};
 use crate::{
     context::Context,
     message::{Message, Waiter},
@@ -17,19 +17,44 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ReturnedPermit {
     pub(super) permit: Waiter,
-    pub(super) token: String,
+    token: String,
     /// The prefix of their names.
-    pub(super) scope: String,
+    scope: String,
     /// When their attempts began.
-    pub(super) held: RangeInclusive<i64>,
+    held: RangeInclusive<i64>,
+    /// Set while the loser of a race may still clean up under the permit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) release: Option<Release>,
+}
+
+/// The point at which a function has released a `limit`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Release {
+    pub(super) limit: String,
+    /// The length of the journal.
+    pub(super) entries: u64,
+    /// See [`RunState::executions`](crate::RunState::executions).
+    pub(super) execution: u32,
 }
 
 impl ReturnedPermit {
-    fn covers(&self, (token, name, since): (&str, &str, i64)) -> bool {
+    pub(super) fn new(permit: Waiter, token: &str, scope: &str, held: RangeInclusive<i64>) -> Self {
+        Self { permit, token: token.to_owned(), scope: scope.to_owned(), held, release: None }
+    }
+
+    /// Stops waiting for further clean-ups. The attempts of the earlier ones count as users.
+    pub(super) fn end_clean_up(&mut self, cx: &mut Context<'_>) {
+        if self.release.take().is_some() {
+            self.held = *self.held.start()..=cx.now.wall;
+            cx.changes.must_save = true;
+        }
+    }
+
+    pub(super) fn covers(&self, (token, name, since): (&str, &str, i64)) -> bool {
         self.token == token && name.starts_with(&self.scope) && self.held.contains(&since)
     }
 
-    fn release(self, cx: &mut Context<'_>) {
+    fn send_back(self, cx: &mut Context<'_>) {
         cx.send(self.permit.actor, &Message::Release(self.permit.ticket));
     }
 }
@@ -44,7 +69,7 @@ impl ReturnedPermits {
 
     pub(super) fn add(&mut self, cx: &mut Context<'_>, returned: ReturnedPermit) {
         if self.0.len() >= limits::RUN_PENDING_MAX {
-            self.0.remove(0).release(cx);
+            self.0.remove(0).send_back(cx);
         }
         self.0.push(returned);
         cx.changes.must_save = true;
@@ -54,17 +79,17 @@ impl ReturnedPermits {
         self.0.iter().any(|it| it.permit == *permit)
     }
 
-    pub(super) fn permits_mut(&mut self) -> impl Iterator<Item = &mut Waiter> {
-        self.0.iter_mut().map(|it| &mut it.permit)
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut ReturnedPermit> {
+        self.0.iter_mut()
     }
 
-    /// Releases the permits under which no stopped step or child is running.
+    /// Releases the permits under which nothing is running.
     pub(super) fn release_unused(
         &mut self,
         cx: &mut Context<'_>,
         (token, operations): (&str, &Operations),
         stragglers: &Stragglers,
-        children: &mut EndingChildren,
+        unanswered: &mut Unanswered,
     ) {
         if self.is_empty() {
             return;
@@ -72,9 +97,12 @@ impl ReturnedPermits {
         let stopped =
             operations.iter().filter(|it| it.state == Phase::Running && it.stop.is_some());
         let stopped = stopped.map(|it| (token, it.name.as_str(), it.attempt_since()));
-        children.begin_waits(cx, |child| self.0.iter().any(|it| it.covers(child)));
-        let running = Vec::from_iter(stopped.chain(stragglers.running()).chain(children.running()));
-        let unused = self.0.extract_if(.., |it| !running.iter().any(|step| it.covers(*step)));
-        unused.for_each(|it| it.release(cx));
+        unanswered.begin_waits(cx, |sent| self.0.iter().any(|it| it.covers(sent)));
+        let running =
+            Vec::from_iter(stopped.chain(stragglers.running()).chain(unanswered.running()));
+        let unused = self.0.extract_if(.., |it| {
+            it.release.is_none() && !running.iter().any(|step| it.covers(*step))
+        });
+        unused.for_each(|it| it.send_back(cx));
     }
 }

@@ -13,7 +13,7 @@ use super::{
     history::History,
     limiter::LIMITER_PREFIX,
     operations::{Outcome, ask_peer},
-    returned_permits::ReturnedPermit,
+    returned_permits::{Release, ReturnedPermit},
 };
 use crate::{
     context::Context,
@@ -78,19 +78,17 @@ pub(super) fn release_permit(
         let scope = scope_of(name);
         let pending =
             state.waiting.iter().filter(|it| it.kind.has_effect()).map(|it| it.name.as_str());
-        let stopped = state
-            .stragglers
-            .running()
-            .chain(state.ending_children.running())
-            .map(|(_, name, _)| name);
+        let stopped =
+            state.stragglers.running().chain(state.unanswered.running()).map(|(_, name, _)| name);
         let reaches_beyond =
             pending.chain(stopped).any(|it| !it.starts_with(scope) && covers(history, name, it));
-        let returned = ReturnedPermit {
-            permit: state.permits.remove(at),
-            token: state.token.clone(),
-            scope: if reaches_beyond { String::new() } else { scope.to_owned() },
-            held: known.ended_at..=cx.now.wall,
-        };
+        let scope = if reaches_beyond { "" } else { scope };
+        let held = known.ended_at..=cx.now.wall;
+        let mut returned = ReturnedPermit::new(state.permits.remove(at), &state.token, scope, held);
+        let entries = state.entries + cx.changes.entries.len() as u64;
+        let release = Release { limit: name.to_owned(), entries, execution: state.executions };
+        // An old node would not end this wait.
+        returned.release = (!cx.has_old_nodes).then_some(release);
         state.returned_permits.add(cx, returned);
     }
 }
@@ -102,7 +100,10 @@ pub(super) fn request_permit(
     limit: &FlowLimit,
 ) {
     // A blocked run declines a permit, and a later execution requests another for the same attempt.
-    let ticket = format!("{}-{}", new_ticket(state, at), state.executions);
+    let mut ticket = format!("{}-{}", new_ticket(state, at), state.executions);
+    if state.waiting.0[at].is_compensation() {
+        ticket = format!("{ticket}-{}", state.undo_permits);
+    }
     let period_ms = if limit.period_ms == 0 { 1_000 } else { limit.period_ms };
     let pending = &mut state.waiting.0[at];
     pending.ticket = ticket;

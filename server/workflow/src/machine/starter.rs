@@ -16,7 +16,7 @@ use super::{
     reports::{self, fail_interrupted},
     sending,
     unclaimed::Unclaimed,
-    undo_limits,
+    undo_limits::UndoLimits,
     updates::store_checkpoint,
 };
 use crate::{
@@ -37,6 +37,8 @@ pub(super) struct Starter {
     requests: BTreeMap<String, Box<Checked>>,
     pub(super) attempts: Attempts,
     pub(super) unclaimed: Unclaimed,
+    /// The limits of the current undo.
+    pub(super) undo_limits: UndoLimits,
 }
 
 impl Starter {
@@ -84,6 +86,7 @@ impl Starter {
             return;
         };
         permits::forfeit_if_stale(cx, pending);
+        let may_need_permits = pending.is_compensation() && !cx.has_old_nodes;
         let due_at = match request {
             Request::Step(step)
                 if !step.started
@@ -104,10 +107,10 @@ impl Starter {
             {
                 return sending::request_permit(cx, state, at, limit);
             }
+            Request::Permit(_) => return permits::hand_to_function(cx, state, at),
             Request::Step(step) => {
-                if let Some(limit) = step.limit.as_ref().filter(|_| pending.peer.is_none())
-                    && undo_limits::request_permit(cx, state, at, limit)
-                {
+                let may_wait = may_need_permits && !step.started;
+                if may_wait && self.undo_limits.acquire(cx, (state, at), history) {
                     return;
                 }
                 count_attempt(cx, &mut state.waiting.0[at], step, host.number);
@@ -130,6 +133,10 @@ impl Starter {
                 return;
             }
             Request::Call(call) | Request::Tell(call) | Request::Child(call) => {
+                let may_wait = may_need_permits && pending.kind == Kind::Call;
+                if may_wait && self.undo_limits.acquire(cx, (state, at), history) {
+                    return;
+                }
                 let call = (&*call, rejection.as_deref());
                 return sending::send(cx, state, at, call, history);
             }

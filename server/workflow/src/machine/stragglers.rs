@@ -59,8 +59,7 @@ impl Straggler {
             since: pending.attempt_since(),
             undo: pending.undo,
             is_remote: pending.is_remote,
-            needs_permit: pending.peer.is_some()
-                && pending.limit.is_some_and(|(concurrency, ..)| concurrency > 0),
+            needs_permit: pending.peer.is_some() && pending.concurrency() > 0,
             until: cx.now.after(pending.timeout_ms.max(limits::STEP_OVERRUN_WAIT_MIN_MS)),
             ..Self::default()
         }

@@ -97,8 +97,9 @@ impl Tentative {
         !self.abandoned.is_empty() || !self.released.is_empty()
     }
 
+    /// Returns false until the races are stored, because the permits must wait for their losers.
     pub(super) fn has_releases(&self) -> bool {
-        !self.released.is_empty()
+        !self.released.is_empty() && self.races.is_empty()
     }
 
     /// Returns the released permits. A replay after a retry acquires permits again, and may need them back to continue.
@@ -134,10 +135,8 @@ impl Tentative {
         state: &mut RunState,
         history: &History,
     ) -> Vec<String> {
-        self.confirm_releases(cx, state, history);
         self.check_signals(cx, state, history);
-        let Self { races, abandoned, mut unbegun, .. } = std::mem::take(self);
-        for (race, winner, before) in &races {
+        for (race, winner, before) in &self.races {
             state.operations += 1;
             state.skippable.clear();
             let entry =
@@ -149,6 +148,8 @@ impl Tentative {
                 ..entry
             });
         }
+        self.confirm_releases(cx, state, history);
+        let Self { races, abandoned, mut unbegun, .. } = std::mem::take(self);
         // The function has received all the winners by now, so a replay must do that before it sees a stopped loser.
         for (race, winner, _) in &races {
             state

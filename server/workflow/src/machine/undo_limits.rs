@@ -1,91 +1,139 @@
-//! Gives the undo of a step the limit under which that step ran, because both use the same resource.
+//! Gives an undo the limits under which its operation ran, because both use the same resource.
+//!
+//! A released `limit` is acquired for the run, and stays until an undo no longer needs it. No other run can therefore enter
+//! a critical section that is half undone. The limit of a step is acquired for each attempt.
 
-use std::collections::BTreeMap;
-
-use callboard_proto::host::v1::{FlowLimit, WorkflowRequest, workflow_request::Request};
+use callboard_proto::host::v1::FlowLimit;
 use callboard_types::limits;
 
-use super::{history::History, lifecycle::warn, sending};
-use crate::{context::Context, state::RunState};
+use super::{
+    history::History, lifecycle::warn, permits::hand_to_run, returned_permits::ReturnedPermit,
+    sending,
+};
+use crate::{context::Context, journal::UNDO_PREFIX, state::RunState};
 
-/// The number of limits that are kept for one step.
-const LIMITS_MAX: usize = 4;
 /// How long an undo waits for a permit after an earlier one has waited in vain, in milliseconds.
 const REPEATED_WAIT_MS: u64 = 5_000;
+/// How long it waits while the function holds a lock that it had acquired after the awaited one, in milliseconds.
+const REVERSED_WAIT_MS: u64 = 5_000;
 
-/// The limits of the steps that have an undo, by step. They are not stored, because each replay requests those steps.
+/// A `limit` of the function.
+#[derive(Clone, Debug)]
+pub(super) struct NamedLimit {
+    pub(super) name: String,
+    pub(super) limit: FlowLimit,
+}
+
+/// The limits of one operation. They are not stored, because each replay requests that operation.
 #[derive(Debug, Default)]
-pub(super) struct UndoLimits(BTreeMap<String, Vec<FlowLimit>>);
+pub(super) struct UndoLimits {
+    /// The name of the operation.
+    pub(super) of: String,
+    /// The `limit`s that the function held, in the order in which they must be acquired.
+    pub(super) held: Vec<NamedLimit>,
+    pub(super) of_step: Option<FlowLimit>,
+}
 
 impl UndoLimits {
-    pub(super) fn add<'a>(&mut self, step: &str, limits: impl Iterator<Item = &'a FlowLimit>) {
-        let limits = Vec::from_iter(limits.take(LIMITS_MAX).cloned());
-        if !limits.is_empty() {
-            self.0.insert(step.to_owned(), limits);
-        }
-    }
-
-    /// Adds a limit to the request of an undo. An attempt can hold one permit, so this is the narrowest that the run lacks.
-    pub(super) fn apply(
+    /// Queues the undo at this position for the next permit that it lacks. Returns false if it must run now.
+    pub(super) fn acquire(
         &self,
         cx: &mut Context<'_>,
-        state: &mut RunState,
+        (state, at): (&mut RunState, usize),
         history: &History,
-        request: &mut WorkflowRequest,
-    ) {
-        let Some(undo) = history.undo.next().filter(|it| it.name == request.name) else { return };
-        let Some(Request::Step(step)) = &mut request.request else { return };
-        if step.limit.is_some() || step.started || cx.has_old_nodes {
-            return;
+    ) -> bool {
+        let undo = &state.waiting.0[at];
+        if undo.peer.is_some() {
+            if !undo.acquires_for_run {
+                return false;
+            }
+            hand_to_run(state, at, permit_name(&undo.ticket));
         }
-        let is_held = |limit: &FlowLimit| {
-            let limiter = sending::limiter_of(cx, limit);
-            limit.concurrency > 0 && state.permits.iter().any(|it| it.actor == limiter)
-        };
-        let lacking =
-            Vec::from_iter(self.0.get(&undo.of).into_iter().flatten().filter(|it| !is_held(it)));
-        let Some(&taken) = lacking.iter().min_by_key(|it| (it.concurrency == 0, it.concurrency))
-        else {
-            return;
-        };
-        step.limit = Some(taken.clone());
-        release_later_permits(cx, state, history, &undo.of);
-        if let Some(other) = lacking.iter().find(|it| it.concurrency == 1 && it.key != taken.key) {
-            let text = format!(
-                "the undo of {:?} holds the limit {:?}, but not {:?}, which the function held during that step. To protect \
-                 an undo with several limits, do not release them",
-                undo.of, taken.key, other.key
-            );
-            warn(cx, state, "PERMIT_MISSING", text);
+        let lacking = self.held.iter().position(|it| !is_held(cx, state, &it.limit));
+        let (outer, inner) = self.held.split_at(lacking.unwrap_or(self.held.len()));
+        release_acquired_again(cx, state, outer);
+        let of_step = self.of_step.as_ref().filter(|it| !is_held(cx, state, it));
+        let Some(limit) = inner.first().map(|it| &it.limit).or(of_step) else { return false };
+        if !check_order(cx, (state, at), history, inner) && !begin_wait(cx, state, at, limit) {
+            return false;
         }
+        release_later_permits(cx, state, history, &self.of);
+        state.waiting.0[at].acquires_for_run = lacking.is_some();
+        state.undo_permits += 1;
+        sending::request_permit(cx, state, at, limit);
+        true
     }
 }
 
-/// Returns the permits that the run has acquired after this step. No remaining undo needs them, and waiting while it holds
-/// them would reverse the function's order of locks.
+fn is_held(cx: &Context<'_>, state: &RunState, limit: &FlowLimit) -> bool {
+    let limiter = sending::limiter_of(cx, limit);
+    limit.concurrency > 0 && state.permits.iter().any(|it| it.actor == limiter)
+}
+
+/// Returns the permits that earlier undos have acquired, except those of these limits.
+fn release_acquired_again(cx: &mut Context<'_>, state: &mut RunState, kept: &[NamedLimit]) {
+    let kept = Vec::from_iter(kept.iter().map(|it| sending::limiter_of(cx, &it.limit)));
+    let tickets = &mut state.permit_tickets;
+    let unneeded = state.permits.extract_if(.., |permit| {
+        !kept.contains(&permit.actor) && tickets.remove(&permit_name(&permit.ticket)).is_some()
+    });
+    for permit in unneeded {
+        let returned = ReturnedPermit::new(permit, &state.token, UNDO_PREFIX, 0..=cx.now.wall);
+        state.returned_permits.add(cx, returned);
+    }
+}
+
+/// Returns the name of a permit that an undo has acquired for the run. Under the name of its `limit`, each replay of the
+/// function's `release` would return it.
+fn permit_name(ticket: &str) -> String {
+    format!("{UNDO_PREFIX}${ticket}")
+}
+
+/// Returns the permits that the run has acquired after this operation. No remaining undo needs them, and waiting while it
+/// holds them would reverse the function's order of locks.
 fn release_later_permits(
     cx: &mut Context<'_>,
     state: &mut RunState,
     history: &History,
-    step: &str,
+    operation: &str,
 ) {
     let ended = |name: &str| history.get(name).and_then(|it| it.ended);
-    let Some(step_ended) = ended(step) else { return };
-    let later = state.permit_tickets.keys().filter(|name| ended(name) > Some(step_ended));
+    let Some(operation_ended) = ended(operation) else { return };
+    let later = state.permit_tickets.keys().filter(|name| ended(name) > Some(operation_ended));
     for name in Vec::from_iter(later.cloned()) {
         sending::release_permit(cx, state, history, &name);
     }
 }
 
-/// Queues the undo at this position for a permit. Returns false if it must run without one.
-///
-/// The wait for a concurrency is limited, because the holder may be waiting for this run, or for one of its permits.
-pub(super) fn request_permit(
+/// Returns true, and sets a short deadline, if the undo waits for the first of these limits while the function holds a later
+/// one. That is a deadlock with any run that takes them in the usual order, so the run releases them after the deadline.
+fn check_order(
     cx: &mut Context<'_>,
-    state: &mut RunState,
-    at: usize,
-    limit: &FlowLimit,
+    (state, at): (&mut RunState, usize),
+    history: &History,
+    limits: &[NamedLimit],
 ) -> bool {
+    let Some(kept) = limits.iter().find(|it| state.permit_tickets.contains_key(&it.name)) else {
+        return false;
+    };
+    let undo = &mut state.waiting.0[at];
+    if undo.permit_deadline.take_if(|deadline| *deadline <= cx.now.wall).is_none() {
+        undo.permit_deadline.get_or_insert(cx.now.after(REVERSED_WAIT_MS));
+        return true;
+    }
+    let text = format!(
+        "the undo {:?} has released {:?} to wait for {:?}, which another run may hold until then. Another run may therefore \
+         have seen the effect before its undo. To prevent that, release limits in the reverse of their order",
+        undo.name, kept.name, limits[0].name
+    );
+    warn(cx, state, "PERMIT_RELEASED", text);
+    limits.iter().for_each(|it| sending::release_permit(cx, state, history, &it.name));
+    false
+}
+
+/// Sets the deadline of the wait for a concurrency, whose holder may be waiting for this run or for one of its permits.
+/// Returns false if that deadline has passed.
+fn begin_wait(cx: &mut Context<'_>, state: &mut RunState, at: usize, limit: &FlowLimit) -> bool {
     let undo = &mut state.waiting.0[at];
     if undo.permit_deadline.take_if(|deadline| *deadline <= cx.now.wall).is_some() {
         let text = format!(
@@ -105,6 +153,5 @@ pub(super) fn request_permit(
         };
         undo.permit_deadline.get_or_insert(cx.now.after(wait_ms));
     }
-    sending::request_permit(cx, state, at, limit);
     true
 }

@@ -1,4 +1,4 @@
-//! The cancelled children that may still be working under a permit of their parent. They are stored as JSON in the run's
+//! The stopped calls and children that may still be working under a permit of the run. They are stored as JSON in the run's
 //! state, and fields may only be added.
 
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ use crate::{
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-struct EndingChild {
+struct Request {
     name: String,
     token: String,
     since: i64,
@@ -23,22 +23,25 @@ struct EndingChild {
     is_overdue: bool,
 }
 
-/// The children by ticket.
+/// The calls and children by ticket.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct EndingChildren(BTreeMap<String, EndingChild>);
+pub(crate) struct Unanswered(BTreeMap<String, Request>);
 
-impl EndingChildren {
-    /// Adds the children among these stopped operations.
+impl Unanswered {
+    /// Adds the calls and children among these stopped operations.
     pub(super) fn add<'a>(&mut self, token: &str, stopped: impl Iterator<Item = &'a Pending>) {
-        for child in stopped.filter(|it| it.kind == Kind::Child && it.state == Phase::Waiting) {
-            if self.0.len() < limits::RUN_PENDING_MAX && !self.0.contains_key(&child.ticket) {
-                let ending = EndingChild {
-                    name: child.name.clone(),
+        let is_sent = |it: &&Pending| {
+            matches!(it.kind, Kind::Call | Kind::Child) && it.state == Phase::Waiting
+        };
+        for sent in stopped.filter(is_sent) {
+            if self.0.len() < limits::RUN_PENDING_MAX && !self.0.contains_key(&sent.ticket) {
+                let request = Request {
+                    name: sent.name.clone(),
                     token: token.to_owned(),
-                    since: child.since,
-                    ..EndingChild::default()
+                    since: sent.since,
+                    ..Request::default()
                 };
-                self.0.insert(child.ticket.clone(), ending);
+                self.0.insert(sent.ticket.clone(), request);
             }
         }
     }
@@ -51,20 +54,20 @@ impl EndingChildren {
         self.0.clear();
     }
 
-    /// Returns the token, the name and the beginning of each child for which permits wait.
+    /// Returns the token, the name and the beginning of each operation for which permits wait.
     pub(super) fn running(&self) -> impl Iterator<Item = (&str, &str, i64)> {
         self.0.values().filter(|it| !it.is_overdue).map(|it| (&*it.token, &*it.name, it.since))
     }
 
-    /// Limits the wait for each child for which a returned permit waits.
+    /// Limits the wait for each operation for which a returned permit waits.
     pub(super) fn begin_waits(
         &mut self,
         cx: &mut Context<'_>,
         is_awaited: impl Fn((&str, &str, i64)) -> bool,
     ) {
-        for child in self.0.values_mut().filter(|it| it.until.is_none() && !it.is_overdue) {
-            if is_awaited((&child.token, &child.name, child.since)) {
-                child.until = Some(cx.now.after(limits::CLEAN_UP_PERMIT_WAIT_MAX_MS));
+        for sent in self.0.values_mut().filter(|it| it.until.is_none() && !it.is_overdue) {
+            if is_awaited((&sent.token, &sent.name, sent.since)) {
+                sent.until = Some(cx.now.after(limits::CLEAN_UP_PERMIT_WAIT_MAX_MS));
                 cx.changes.must_save = true;
             }
         }
@@ -74,14 +77,14 @@ impl EndingChildren {
         self.0.values().filter_map(|it| it.until).min()
     }
 
-    /// Ends the waits that are due. Returns the name of one such child.
+    /// Ends the waits that are due. Returns the name of one such operation.
     pub(super) fn on_due(&mut self, cx: &mut Context<'_>) -> Option<String> {
         let mut overdue = None;
-        for child in self.0.values_mut() {
-            if child.until.take_if(|until| *until <= cx.now.wall).is_some() {
-                child.is_overdue = true;
+        for sent in self.0.values_mut() {
+            if sent.until.take_if(|until| *until <= cx.now.wall).is_some() {
+                sent.is_overdue = true;
                 cx.changes.must_save = true;
-                overdue = Some(child.name.clone());
+                overdue = Some(sent.name.clone());
             }
         }
         overdue
