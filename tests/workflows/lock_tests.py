@@ -267,7 +267,9 @@ def test_a_permit_waits_for_a_stopped_call(app, key, ending):
 @pytest.mark.parametrize("loser", [signal("never"), step("slow", until="never")])
 def test_a_released_permit_waits_for_the_clean_up_of_a_loser(app, key, lock, loser):
     acquire, release = LOCKS[lock](key)
-    clean_up = shielded(step("first", throws=1, pause_ms=3000), step("last", until=key))
+    clean_up = shielded(
+        step("first", throws=1, pause_ms=3000), sleep("pause", 1500), step("last", until=key)
+    )
     work = race("r", work=[catch(loser), clean_up], stop=[signal("stop")])
     run = app.start(acquire, work, release, signal("never")).waits(f"r/work/{loser['name']}")
     waiter = app.start(limit("slot", key, concurrency=1)).suspends("slot")
@@ -277,6 +279,45 @@ def test_a_released_permit_waits_for_the_clean_up_of_a_loser(app, key, lock, los
     app.release(key)
     waiter.result()
     assert reasons(run) == []
+
+
+def test_a_clean_up_that_outlasts_its_permit_is_reported(app, key):
+    work = race("r", work=[catch(signal("never")), shielded(signal("late"))], stop=[signal("stop")])
+    slot = limit("slot", key, concurrency=1)
+    run = app.start(slot, work, RELEASE, signal("end")).waits("r/work/never")
+    run.signal("stop")
+    app.start(slot).result()
+    assert reasons(run) == ["PERMIT_MISSING"]
+
+
+def test_a_released_permit_waits_for_a_step_that_is_still_running(app, key):
+    slot = limit("slot", key, concurrency=1)
+    run = app.start(slot, parallel([step("a", until=key)], [signal("go"), RELEASE, signal("end")]))
+    run.logs("a").waits("go").signal("go")
+    run.waits("end")
+    waiter = app.start(slot).suspends("slot")
+    app.release(key)
+    waiter.result()
+
+
+def test_a_worker_returns_its_permit_while_the_others_are_working(app, key):
+    def worker(name, until):
+        slot = limit(f"slot-{name}", key, concurrency=2)
+        return [slot, step(name, until=until), op("release", f"slot-{name}")]
+
+    run = app.start(parallel(worker("a", key), worker("b", "never"))).logs("a").logs("b")
+    app.release(key)
+    app.start(limit("slot", key, concurrency=2)).result()
+    assert [it["name"] for it in run.state()["waiting"]] == ["b"]
+
+
+@pytest.mark.parametrize("depth", [1, 2])
+def test_a_permit_waits_for_the_stopped_step_of_a_child(app, key, depth):
+    slot = limit("slot", key, concurrency=1)
+    work = child("c", catch(step("slow", ms=4000, timeout_ms=200, attempts=1)), id=key)
+    app.start(slot, work if depth == 1 else child("outer", work)).until(lambda it: "permits" in it)
+    app.start(slot).result()
+    assert app.run(key).names("ended") == ["slow"]
 
 
 def test_a_permit_stops_waiting_for_a_child_that_needs_it(app, key):

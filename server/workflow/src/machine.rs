@@ -128,6 +128,8 @@ impl Run {
         let delay_ms = start.metadata.remove(sending::DELAY_ENTRY);
         let delay_ms = delay_ms.and_then(|it| it.parse::<u32>().ok()).unwrap_or(0);
         let mut run = Self::load(new_state(cx, &start.input, &start.seed));
+        let is_under_permit = start.metadata.remove(sending::PERMIT_ENTRY).is_some();
+        run.state.is_under_permit = is_under_permit && start.parent.is_some();
         run.state.parents.extend(start.parent);
         run.begin_journal(cx, start.input, start.metadata, delay_ms.into());
         run.has_not_begun = true;
@@ -260,6 +262,7 @@ impl Run {
         let _has_finished = self.terminate(cx, "it was deleted", "");
         self.state.stragglers.clear(cx);
         self.state.unanswered.clear();
+        lifecycle::send_withheld_reply(cx, &mut self.state);
     }
 
     /// Continues a failed run, or ends the delays of an unfinished one.

@@ -206,6 +206,12 @@ pub struct RunState {
     /// True if such an operation has failed, but may have taken effect.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) has_uncertain_effect: bool,
+    /// True if the run was started as a child while an ancestor held a permit.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) is_under_permit: bool,
+    /// True if the finished run has yet to reply to its parents.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) withholds_reply: bool,
 }
 
 /// A problem that does not stop the run.
@@ -337,9 +343,9 @@ impl RunState {
         [waits, retry_at, self.expires_at].into_iter().chain(stopped).flatten().min()
     }
 
-    /// Returns true if the function holds permits of `limit`, or has released some that are still in use.
+    /// Returns true if the function or an ancestor holds permits of `limit`, or has released some that are still in use.
     pub(crate) fn has_permits(&self) -> bool {
-        !self.permits.is_empty() || !self.returned_permits.is_empty()
+        self.is_under_permit || !self.permits.is_empty() || !self.returned_permits.is_empty()
     }
 
     /// Returns true if the run has ended without a result, and may have left an effect that its parent must compensate. Like

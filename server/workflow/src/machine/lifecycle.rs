@@ -89,6 +89,7 @@ pub(super) fn summarise(cx: &mut Context<'_>, state: &mut RunState) {
     note_unanswered(state);
     let operations = (state.token.as_str(), &state.waiting);
     state.returned_permits.release_unused(cx, operations, &state.stragglers, &mut state.unanswered);
+    send_withheld_reply(cx, state);
     if !state.has_permits() {
         state.unanswered.clear();
     }
@@ -252,6 +253,23 @@ pub(super) fn check_input(
     Err(CallError::new(ErrorKind::RunConflict, text))
 }
 
+/// Replies to the parents of a finished run. Under a parent's permit, that waits for the stopped operations, because the
+/// parent releases its permit after the reply.
+pub(super) fn send_withheld_reply(cx: &mut Context<'_>, state: &mut RunState) {
+    if !state.withholds_reply || !state.status.is_finished() {
+        return;
+    }
+    if state.is_under_permit {
+        state.unanswered.begin_waits(cx, |_| true);
+        if state.stragglers.running().chain(state.unanswered.running()).next().is_some() {
+            return;
+        }
+    }
+    state.withholds_reply = false;
+    state.parents.iter().for_each(|parent| reply_to_parent(cx, state, parent));
+    cx.changes.must_save = true;
+}
+
 pub(super) fn reply_to_parent(cx: &mut Context<'_>, state: &RunState, parent: &Waiter) {
     if let Some(mut outcome) = state.outcome() {
         if let Err(error) = &mut outcome {
@@ -332,12 +350,10 @@ pub(super) fn block(cx: &mut Context<'_>, state: &mut RunState, mut blocked: Box
             ". If a signal was invalid, use `callboard workflows retry --skip-signal NAME`";
     }
     // Without an execution, only a straggler's timer would return the permit of an attempt whose host dies.
-    let has_returned_permits = !state.returned_permits.is_empty();
-    let runs_with_permit = |it: &Pending| {
-        it.state == Phase::Running
-            && (it.peer.is_some() || has_returned_permits && it.stop.is_some())
+    let runs_with_permit = |state: &RunState, it: &Pending| {
+        it.state == Phase::Running && (it.peer.is_some() || state.returned_permits.may_await(it))
     };
-    while let Some(at) = state.waiting.0.iter().position(runs_with_permit) {
+    while let Some(at) = state.waiting.0.iter().position(|it| runs_with_permit(state, it)) {
         state.stragglers.add_running(cx, &state.token, &mut state.waiting.0[at]);
         state.waiting.lose_attempt(cx, at, true);
     }
@@ -436,7 +452,8 @@ pub(super) fn finish(cx: &mut Context<'_>, state: &mut RunState, status: Status)
     let retention_ms = [cx.retention_ms, state.retention_ms].into_iter().find(|it| *it > 0);
     state.expires_at = Some(cx.now.after(retention_ms.unwrap_or(limits::RUN_RETENTION_DEFAULT_MS)));
     clear_operations(cx, state, true);
-    state.parents.iter().for_each(|parent| reply_to_parent(cx, state, parent));
+    state.withholds_reply = true;
+    send_withheld_reply(cx, state);
     cx.changes.must_save = true;
     cx.changes.counts.push(Count::Run(status));
 }

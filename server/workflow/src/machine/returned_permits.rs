@@ -1,7 +1,7 @@
 //! The permits of `limit` that the function no longer needs, but under which a stopped operation or a clean-up may
 //! still be running. They are stored as JSON in the run's state, and fields may only be added.
 
-use std::ops::RangeInclusive;
+use std::{collections::BTreeMap, ops::RangeInclusive};
 
 use callboard_types::limits;
 use serde::{Deserialize, Serialize};
@@ -10,7 +10,8 @@ use super::{operations::Operations, stragglers::Stragglers, unanswered::Unanswer
 use crate::{
     context::Context,
     message::{Message, Waiter},
-    pending::Phase,
+    pending::{Pending, Phase},
+    value::is_default,
 };
 
 /// A permit, and the steps that count as its users.
@@ -22,6 +23,9 @@ pub(super) struct ReturnedPermit {
     scope: String,
     /// When their attempts began.
     held: RangeInclusive<i64>,
+    /// The attempts that were running when the function released the permit, by name.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) running: BTreeMap<String, u32>,
     /// Set while the loser of a race may still clean up under the permit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) release: Option<Release>,
@@ -39,7 +43,19 @@ pub(super) struct Release {
 
 impl ReturnedPermit {
     pub(super) fn new(permit: Waiter, token: &str, scope: &str, held: RangeInclusive<i64>) -> Self {
-        Self { permit, token: token.to_owned(), scope: scope.to_owned(), held, release: None }
+        Self {
+            permit,
+            token: token.to_owned(),
+            scope: scope.to_owned(),
+            held,
+            running: BTreeMap::new(),
+            release: None,
+        }
+    }
+
+    /// Returns when the permit was returned.
+    pub(super) fn since(&self) -> i64 {
+        *self.held.end()
     }
 
     /// Stops waiting for further clean-ups. The attempts of the earlier ones count as users.
@@ -52,6 +68,10 @@ impl ReturnedPermit {
 
     pub(super) fn covers(&self, (token, name, since): (&str, &str, i64)) -> bool {
         self.token == token && name.starts_with(&self.scope) && self.held.contains(&since)
+    }
+
+    fn awaits(&self, step: &Pending) -> bool {
+        step.state == Phase::Running && self.running.get(&step.name) == Some(&step.attempts)
     }
 
     fn send_back(self, cx: &mut Context<'_>) {
@@ -73,6 +93,11 @@ impl ReturnedPermits {
         }
         self.0.push(returned);
         cx.changes.must_save = true;
+    }
+
+    /// Returns true if a permit may wait for this running step.
+    pub(super) fn may_await(&self, step: &Pending) -> bool {
+        self.0.iter().any(|it| step.stop.is_some() || it.awaits(step))
     }
 
     pub(super) fn holds(&self, permit: &Waiter) -> bool {
@@ -101,7 +126,9 @@ impl ReturnedPermits {
         let running =
             Vec::from_iter(stopped.chain(stragglers.running()).chain(unanswered.running()));
         let unused = self.0.extract_if(.., |it| {
-            it.release.is_none() && !running.iter().any(|step| it.covers(*step))
+            it.release.is_none()
+                && !operations.iter().any(|step| it.awaits(step))
+                && !running.iter().any(|step| it.covers(*step))
         });
         unused.for_each(|it| it.send_back(cx));
     }

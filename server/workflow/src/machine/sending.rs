@@ -11,6 +11,7 @@ use callboard_types::{
 use super::{
     held_limits::{covers, scope_of},
     history::History,
+    known::Known,
     limiter::LIMITER_PREFIX,
     operations::{Outcome, ask_peer},
     returned_permits::{Release, ReturnedPermit},
@@ -19,7 +20,7 @@ use crate::{
     context::Context,
     journal::{Entry, Event, Kind},
     message::{Message, Outgoing, RetryOptions, Waiter},
-    pending::Phase,
+    pending::{Pending, Phase},
     state::RunState,
     value::{Address, Failure, Metadata, Value, digest},
 };
@@ -30,6 +31,8 @@ pub const ENDS_STREAM_ENTRY: &str = "callboard-ends-stream";
 pub const SEED_ENTRY: &str = "callboard-run-seed";
 /// The metadata entry with the milliseconds by which an outage has delayed the start of a run.
 pub(super) const DELAY_ENTRY: &str = "callboard-run-delay";
+/// The metadata entry of a child that starts while an ancestor holds a permit.
+pub(super) const PERMIT_ENTRY: &str = "callboard-run-permit";
 /// The metadata entry with which a host marks a call whose effect a retry of the run reverses.
 const REPEATABLE_ENTRY: &str = "workflow-repeatable";
 /// The entries of a run's metadata that its calls and children inherit.
@@ -85,12 +88,36 @@ pub(super) fn release_permit(
         let scope = if reaches_beyond { "" } else { scope };
         let held = known.ended_at..=cx.now.wall;
         let mut returned = ReturnedPermit::new(state.permits.remove(at), &state.token, scope, held);
+        if !has_parallel_permit(state, history, known, &returned.permit) {
+            let has_begun_under =
+                |it: &&Pending| it.since >= known.ended_at && covers(history, name, &it.name);
+            let begun = Vec::from_iter(state.waiting.iter().filter(has_begun_under));
+            let running = begun.iter().filter(|it| it.state == Phase::Running);
+            returned.running = running.map(|it| (it.name.clone(), it.attempts)).collect();
+            // A function releases a permit before it waits for a child that needs it.
+            state
+                .unanswered
+                .add(&state.token, begun.into_iter().filter(|it| it.kind == Kind::Call));
+        }
         let entries = state.entries + cx.changes.entries.len() as u64;
         let release = Release { limit: name.to_owned(), entries, execution: state.executions };
         // An old node would not end this wait.
         returned.release = (!cx.has_old_nodes).then_some(release);
         state.returned_permits.add(cx, returned);
     }
+}
+
+/// Returns true if the run holds a permit that does not enclose this one. The operations in progress may then be those of
+/// another branch, as in a pool of workers.
+fn has_parallel_permit(
+    state: &RunState,
+    history: &History,
+    limit: &Known,
+    permit: &Waiter,
+) -> bool {
+    let mut others = state.permit_tickets.keys().filter_map(|name| history.get(name));
+    state.permits.iter().any(|it| it.actor == permit.actor)
+        || others.any(|it| it.ended_at > limit.since)
 }
 
 pub(super) fn request_permit(
@@ -123,6 +150,7 @@ pub(super) fn send(
 ) {
     let ticket = new_ticket(state, at);
     let seed = new_seed(state, at, history);
+    let has_permit = state.is_under_permit || !state.permits.is_empty();
     let pending = &mut state.waiting.0[at];
     pending.ticket.clone_from(&ticket);
     pending.attempts += 1;
@@ -156,6 +184,9 @@ pub(super) fn send(
         if pending.delay.start_ms > 0 && !cx.has_old_nodes {
             metadata.insert(DELAY_ENTRY.into(), pending.delay.start_ms.to_string());
         }
+    }
+    if pending.kind == Kind::Child && has_permit && !cx.has_old_nodes {
+        metadata.insert(PERMIT_ENTRY.into(), "true".into());
     }
     let ends_stream = metadata.remove(ENDS_STREAM_ENTRY).is_some();
     pending.repeatable =
