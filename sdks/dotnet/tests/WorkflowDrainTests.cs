@@ -36,6 +36,38 @@ internal static class WorkflowDrainTests
         Contains("room 7", await journal.FirstAsync(entry => entry.Contains("room 7") || entry.Contains("GAVE_UP")));
     }
 
+    public static async Task AStoppedStepThatEndsAfterItsRunIsReportedToItsPermit()
+    {
+        TaskCompletionSource mayEnd = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        TaskCompletionSource isStopped = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        using SemaphoreSlim started = new(0);
+        async Task<string> BookAsync(StepAttempt attempt)
+        {
+            started.Release();
+            attempt.CancellationToken.Register(isStopped.SetResult);
+            await mayEnd.Task;
+            return "room 7";
+        }
+        async Task<string> TripAsync(WorkflowContext wf, string input)
+        {
+            using var source = new CancellationTokenSource();
+            await wf.LimitAsync("slot", new("hotel", Concurrency: 1));
+            await Task.WhenAny(wf.WithCancellation(source.Token).StepAsync("book", BookAsync), wf.SignalAsync<object?>("stop"));
+            source.Cancel();
+            await wf.StepAsync("wait", _ => isStopped.Task);
+            return "";
+        }
+        await using var node = await TestNode.StartAsync(new ActorHost().Add(() => new InlineWorkflow(TripAsync)));
+        await Run(node).StartAsync("");
+        await started.WaitAsync();
+        await Run(node).SignalAsync("stop");
+        await Run(node).ResultAsync();
+        mayEnd.SetResult();
+
+        var journal = node.Client.Actor(nameof(InlineWorkflow), "run").FollowLogAsync<object>().Select(entry => $"{entry.Value}");
+        Contains("endedLate", await journal.FirstAsync(entry => entry.Contains("room 7")));
+    }
+
     private static EndpointServer ServerOf(TestNode node) =>
         (EndpointServer)typeof(TestNode).GetField("_server", BindingFlags.Instance | BindingFlags.NonPublic)!.GetValue(node)!;
 }

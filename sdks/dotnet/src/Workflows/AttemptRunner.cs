@@ -10,6 +10,7 @@ internal sealed class AttemptRunner(Execution execution, Callbacks callbacks, Ac
     private readonly Lock _lock = new();
     private Task _heartbeats = Task.CompletedTask;
     private JsonElement? _unsent;
+    private volatile bool _isStoppedByNode;
 
     public static void RequireOutsideStep(string operation)
     {
@@ -37,7 +38,9 @@ internal sealed class AttemptRunner(Execution execution, Callbacks callbacks, Ac
             var stopped = Task.WhenAll(report, Execution.ObserveAsync(abort.CancelAsync()));
             await Execution.ObserveAsync(stopped.WaitAsync(await watch));
         }
-        if (report.IsCompleted || !execution.Requests.IsExtended)
+        // The function may have returned while the stopped body was ending. A permit still waits for its report.
+        var hasOutlivedTurn = _isStoppedByNode && callbacks.Token.IsCancellationRequested;
+        if (report.IsCompleted && !hasOutlivedTurn || !execution.Requests.IsExtended)
         {
             return report.IsCompleted ? await report : new { Unfinished = true };
         }
@@ -53,6 +56,7 @@ internal sealed class AttemptRunner(Execution execution, Callbacks callbacks, Ac
         aborted.Register(() => stop.TrySetResult(WatchDelay));
         execution.Requests.Send(new(name, "watch", new { }), response =>
         {
+            _isStoppedByNode = true;
             stop.TrySetResult(TimeSpan.FromMilliseconds(response.StopWithinMs));
             return null;
         });
