@@ -49,10 +49,10 @@ defmodule Callboard.WorkflowTest do
     end
 
     def run(wf, "random") do
-      client = %{connection: make_ref(), opened_at: System.monotonic_time()}
+      client = %{connection: make_ref(), opened_at: System.unique_integer()}
       same = %{day: ~D[2027-01-04], tags: MapSet.new([:a]), iodata: ["a" | "b"]}
       step!(wf, :same, fn -> is_map(client) and is_map(same) and wf.id end)
-      order = %{lines: [%{"id" => System.monotonic_time()}]}
+      order = %{lines: [%{"id" => System.unique_integer()}]}
       insert = Enum.random([fn -> order end])
       step!(wf, :other, fn -> insert.().lines end)
 
@@ -113,7 +113,8 @@ defmodule Callboard.WorkflowTest do
     assert_receive {:DOWN, _monitor, :process, ^function, _reason}
     :ok = Run.signal({Flow, "r"}, :approved)
     {:ok, _result} = Run.result({Flow, "r"})
-    assert {:ok, %{"warnings" => [%{"message" => message}]}} = Run.status({Flow, "r"})
+    assert {:ok, %{"warnings" => [random, %{"message" => message}]}} = Run.status({Flow, "r"})
+    assert random["reason"] == "NATIVE_RANDOM"
     assert message =~ ~s(the step "other" has captured other values)
   end
 
