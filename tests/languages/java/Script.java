@@ -28,18 +28,21 @@ import java.util.Collections;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
-import java.util.UUID;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicLong;
 import java.util.concurrent.locks.LockSupport;
 
 /** The workflow of tests/workflows/README.md, which interprets its input as a program. */
 record Script(Workflow<JsonNode> wf, String scope, Notes notes) {
   /** The state that the branches of one execution share. Only native threads need its lock. */
   static final class Notes {
-    final String execution = UUID.randomUUID().toString();
+    private static final AtomicLong EXECUTIONS = new AtomicLong();
+
+    /** A random id would give every run the warning NATIVE_RANDOM. */
+    final String execution = ProcessHandle.current().pid() + "-" + EXECUTIONS.incrementAndGet();
     private final ArrayNode entries = JSON.arrayNode();
 
     synchronized ArrayNode snapshot() {

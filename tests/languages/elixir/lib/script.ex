@@ -99,7 +99,7 @@ defmodule Script do
 
   defp run("note", wf, shared, name, it) do
     result = run(wf, shared, it["do"])
-    :ets.insert(shared.notes, {System.unique_integer([:monotonic]), [name, result]})
+    :ets.insert(shared.notes, {{System.monotonic_time(), make_ref()}, [name, result]})
     record(event(wf, shared, name, "note", result))
     result
   end
