@@ -320,6 +320,27 @@ def test_a_permit_waits_for_the_stopped_step_of_a_child(app, key, depth):
     assert app.run(key).names("ended") == ["slow"]
 
 
+def test_a_finished_child_withholds_its_result_from_a_repeated_request(app, key):
+    work = child("c", catch(step("slow", ms=6000, timeout_ms=200, attempts=1)), id=key)
+    app.start(limit("slot", key, concurrency=1), work).until(lambda it: "permits" in it)
+    app.run(key).result()
+    app.start(work).result()
+    assert app.run(key).names("ended") == ["slow"]
+
+
+def test_the_holder_is_warned_if_its_permit_stops_waiting_in_a_child(app, key):
+    endless = child("inner", catch(signal("never")), shielded(signal("late")), id=f"{key}-inner")
+    work = child("c", race("r", work=[endless], stop=[signal("stop")]), id=key)
+    run = app.start(limit("slot", key, concurrency=1), work).waits("c")
+    app.run(key).waits("r/work/inner")
+    app.run(f"{key}-inner").waits("never")
+    app.run(key).signal("stop")
+    app.run(key).result()
+    app.node.advance(301_000)
+    run.result()
+    assert reasons(run) == ["PERMIT_MISSING"]
+
+
 def test_a_permit_stops_waiting_for_a_child_that_needs_it(app, key):
     slot = limit("slot", key, concurrency=1)
     work = child("c", catch(signal("never")), shielded(slot), id=key)

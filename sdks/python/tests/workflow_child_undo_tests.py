@@ -1,5 +1,7 @@
 """The undo of a child that has no result."""
 
+import contextlib
+
 import pytest
 
 from callboard import (
@@ -27,6 +29,7 @@ pytestmark = pytest.mark.usefixtures("node_binary")
         ("compensated", ["book", "own undo"]),
         ("rejected", ["book"]),
         ("cancelled at once", []),
+        ("cancelled without an effect", []),
     ],
 )
 async def a_child_that_may_have_left_an_effect_is_compensated(
@@ -44,16 +47,22 @@ async def a_child_that_may_have_left_an_effect_is_compensated(
         if ending == "timed out":
             raise TimeoutError
 
+    def refuse() -> None:
+        raise ActorError(Code.ABORTED, "SOLD_OUT", "no room")
+
     def undo(_: object) -> None:
         effects.append("own undo")
 
     @workflow
     async def booking(wf: Workflow, _: None) -> None:
-        if ending != "cancelled at once":
+        if ending == "cancelled without an effect":
+            with contextlib.suppress(ActorError):
+                await wf.step("book", refuse)
+        elif ending != "cancelled at once":
             own = undo if ending == "compensated" else None
             await wf.step("book", book, retry=RetryPolicy(1), undo=own)
         if ending == "rejected":
-            raise ActorError(Code.ABORTED, "SOLD_OUT", "no room")
+            refuse()
         await wf.signal("confirmed")
 
     @workflow

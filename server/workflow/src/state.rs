@@ -200,7 +200,7 @@ pub struct RunState {
     /// The number of permits that undos have requested.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) undo_permits: u64,
-    /// True if a step, a call, a tell or a child has ended.
+    /// True if a step, a call, a tell or a child has ended, and may have taken effect.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) has_effects: bool,
     /// True if such an operation has failed, but may have taken effect.

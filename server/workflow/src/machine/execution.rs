@@ -563,7 +563,7 @@ impl Execution {
             if self.is_dry_run {
                 self.deferred.iter().for_each(|asked| asked.warn_if_added(cx, state));
             }
-            if self.history.order.first_unreleased().is_none() && self.deferred.first().is_none() {
+            if self.history.is_consumed() && self.deferred.first().is_none() {
                 state.idle_at = state.entries;
             }
         }

@@ -342,6 +342,11 @@ impl History {
         self.unrequested.1 == 0
     }
 
+    /// Returns true if the function has also received every stored outcome.
+    pub(super) fn is_consumed(&self) -> bool {
+        self.is_replayed() && self.order.first_unreleased().is_none()
+    }
+
     /// Returns true if no earlier execution has got as far as this one, so that a new patch chooses the new code.
     pub(super) fn is_past_earlier_executions(&self) -> bool {
         self.is_replayed() && self.idle_point.is_passed()

@@ -66,7 +66,8 @@ pub(super) fn append(cx: &mut Context<'_>, state: &mut RunState) -> Vec<Entry> {
 fn note_entries(cx: &Context<'_>, state: &mut RunState) {
     for (entry, number) in cx.changes.entries.iter().zip(state.entries..) {
         let recorded = || Recorded { name: entry.name.clone(), entry: number };
-        state.has_effects |= entry.event == Event::Ended && has_effect(entry);
+        let is_rejected = entry.error.is_some() && !entry.is_uncertain;
+        state.has_effects |= entry.event == Event::Ended && has_effect(entry) && !is_rejected;
         state.has_uncertain_effect |= entry.is_uncertain;
         if entry.is_unrepeatable || entry.effect_of_retry().is_some() {
             state.unrepeatable = Some(recorded());
@@ -136,6 +137,15 @@ fn warn_parents(cx: &mut Context<'_>, state: &RunState, reason: &str, text: Stri
     }
 }
 
+/// Reports work that may overlap the next holder of a permit, also to the parents under whose permit the run began.
+fn warn_of_overlap(cx: &mut Context<'_>, state: &mut RunState, text: String) {
+    if state.is_under_permit {
+        let [_, workflow, id] = cx.actor;
+        warn_parents(cx, state, "PERMIT_MISSING", format!("in the child {workflow}/{id}, {text}"));
+    }
+    warn(cx, state, "PERMIT_MISSING", text);
+}
+
 /// Requests an execution, because an operation has advanced. A blocked run waits for its next try instead.
 pub(super) fn wake(cx: &mut Context<'_>, state: &mut RunState) {
     state.active |= state.blocked.is_none() && !state.status.is_finished();
@@ -150,11 +160,11 @@ pub(super) fn on_timer(cx: &mut Context<'_>, state: &mut RunState) {
     }
     if let Some(name) = state.unanswered.on_due(cx) {
         let text = format!(
-            "the stopped operation {name:?} has not ended within {} s, so the run's permit no longer waits for it. It may \
-             overlap the next holder",
+            "the operation {name:?} has not ended within {} s, so the run's permit no longer waits for it. It may overlap \
+             the next holder",
             limits::CLEAN_UP_PERMIT_WAIT_MAX_MS / 1_000
         );
-        warn(cx, state, "PERMIT_MISSING", text);
+        warn_of_overlap(cx, state, text);
     }
     if let Some(blocked) = &mut state.blocked
         && blocked.retry_at.take_if(|at| *at <= cx.now.wall).is_some()
@@ -173,7 +183,7 @@ pub(super) fn on_timer(cx: &mut Context<'_>, state: &mut RunState) {
             "the step {name:?} has long ignored its abort, so the run's permits no longer wait for it. It may overlap the \
              next holder"
         );
-        warn(cx, state, "PERMIT_MISSING", text);
+        warn_of_overlap(cx, state, text);
     }
     if state.stragglers.on_due(cx) {
         wake(cx, state);

@@ -29,7 +29,7 @@ pub(super) fn check(
         };
         // Long sleeps, signals and shielded children do not count, because they could keep the permit forever.
         let deadline =
-            returned.since().saturating_add_unsigned(limits::CLEAN_UP_PERMIT_WAIT_MAX_MS);
+            returned.returned_at().saturating_add_unsigned(limits::CLEAN_UP_PERMIT_WAIT_MAX_MS);
         let is_working = |it: &Pending| match it.kind {
             Kind::Call | Kind::Child if it.stop.is_some() => {
                 state.unanswered.running().any(|sent| sent.1 == it.name && returned.covers(sent))
@@ -43,10 +43,8 @@ pub(super) fn check(
         if state.waiting.iter().any(|it| has_lost(&it.name) && is_working(it)) {
             continue;
         }
-        let has_passed_journal =
-            history.is_replayed() && history.order.first_unreleased().is_none();
         let may_continue = !host.is_idle()
-            && (release.execution != state.executions && !has_passed_journal
+            && (release.execution != state.executions && !history.is_consumed()
                 || history.awaited_outcomes().any(|it| has_lost(&it.name))
                 || deferred.iter().any(|it| has_lost(&it.request.name))
                 || pacing.follows_loser() && host.may_react(cx));

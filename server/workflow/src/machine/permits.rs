@@ -154,8 +154,7 @@ impl ExpectedReleases {
         host: &mut HostLink,
     ) {
         let Some(name) = self.0.first() else { return };
-        let has_passed = history.is_replayed() && history.order.first_unreleased().is_none();
-        if state.error.is_none() && has_passed && host.await_reaction(cx) {
+        if state.error.is_none() && history.is_consumed() && host.await_reaction(cx) {
             let text = format!(
                 "the run has already released the permit of {name:?}, but its code now holds it for longer, so the limit \
                  can be exceeded. To acquire the permit again, give this `limit` a new name"

@@ -114,7 +114,7 @@ pub(super) fn warn_of_ignored_start(
 }
 
 fn add_parent(cx: &mut Context<'_>, state: &mut RunState, parent: Waiter) -> Result<(), CallError> {
-    if state.status.is_finished() {
+    if state.status.is_finished() && !state.withholds_reply {
         reply_to_parent(cx, state, &parent);
     } else if state.parents.contains(&parent) {
         // The request was repeated.

@@ -53,8 +53,7 @@ impl ReturnedPermit {
         }
     }
 
-    /// Returns when the permit was returned.
-    pub(super) fn since(&self) -> i64 {
+    pub(super) fn returned_at(&self) -> i64 {
         *self.held.end()
     }
 
