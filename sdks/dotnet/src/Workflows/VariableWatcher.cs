@@ -38,13 +38,20 @@ internal sealed class VariableWatcher(ReplayGuard guard)
     {
         lock (_lock)
         {
-            var size = 0;
-            foreach (var watch in _quiet is null ? [] : _watches.Where(it => size < RenewedSizeMax || !it.HasBegun))
+            if (_quiet is null)
             {
-                size += watch.Values.Size;
-                watch.Begin(watch.Values.ReadAgain());
+                return;
             }
-            _quiet?.SetResult();
+            var size = 0;
+            foreach (var watch in _watches)
+            {
+                if (size < RenewedSizeMax || !watch.HasBegun)
+                {
+                    size += watch.Values.Size;
+                    watch.Begin(watch.Values.ReadAgain());
+                }
+            }
+            _quiet.SetResult();
             _quiet = null;
         }
     }

@@ -61,6 +61,13 @@ final class NativeValues {
     }
   };
 
+  private static final ClassValue<List<String>> ORGANISATIONS = new ClassValue<>() {
+    @Override
+    protected List<String> computeValue(Class<?> type) {
+      return organisationOf(type.getName());
+    }
+  };
+
   private final Class<?> root;
   private final Map<String, Optional<ClassModel>> classes = new HashMap<>();
   private final Set<Method> methods = new HashSet<>();
@@ -75,7 +82,7 @@ final class NativeValues {
   static List<Finding> onStack() {
     List<StackFrame> frames = WALKER.walk(all -> all.limit(FRAMES_MAX).filter(it -> NativeWait.isApplication(it.getClassName())).toList());
     // A library that wraps the function, such as a timer or a retry, may read the clock for its own purposes.
-    return frames.stream().filter(it -> isRelated(frames.getFirst().getClassName(), it.getClassName())).flatMap(NativeValues::findIn).toList();
+    return frames.stream().filter(it -> isRelated(frames.getFirst(), it)).flatMap(NativeValues::findIn).toList();
   }
 
   private static Stream<Finding> findIn(StackFrame frame) {
@@ -87,11 +94,11 @@ final class NativeValues {
     }).stream();
   }
 
-  /** Returns whether two classes share the first two parts of their packages. A fat jar hides any other border to a library. */
-  private static boolean isRelated(String first, String second) {
-    return organisationOf(first).equals(organisationOf(second));
+  private static boolean isRelated(StackFrame first, StackFrame second) {
+    return ORGANISATIONS.get(first.getDeclaringClass()).equals(ORGANISATIONS.get(second.getDeclaringClass()));
   }
 
+  /** Returns the first two parts of a class's package. A fat jar hides any other border to a library. */
   private static List<String> organisationOf(String type) {
     String[] parts = type.split("[./]");
     return Arrays.asList(parts).subList(0, Math.min(2, parts.length - 1));
@@ -156,7 +163,7 @@ final class NativeValues {
     if (isClock(called) || isRandom(called)) {
       String type = simpleName(called.owner);
       found.add(new Finding(isClock(called), called.name.equals("<init>") ? "new " + type + "()" : type + "." + called.name, place));
-    } else if (isRelated(root.getName(), called.owner) && NativeWait.isApplication(called.owner.replace('/', '.'))) {
+    } else if (ORGANISATIONS.get(root).equals(organisationOf(called.owner)) && NativeWait.isApplication(called.owner.replace('/', '.'))) {
       read(called);
     }
   }
