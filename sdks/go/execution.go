@@ -323,6 +323,7 @@ func (x *execution) exchange(t *branches.Thread, o *operation) error {
 	}
 	if o.isCancelled() {
 		o.response = o.stopped()
+		x.requests.checkCleanup(t, o)
 		if o.request.GetRaceBranch() == "" {
 			x.countRefusal(t)
 		}
@@ -348,6 +349,9 @@ func (x *execution) exchange(t *branches.Thread, o *operation) error {
 	err := x.requests.send(o.request, func(response *hostv1.WorkflowResponse) { x.onResponse(o, response) })
 	if err == nil && !x.requests.await(t, o) {
 		return ErrSuspended
+	}
+	if !o.request.Shielded {
+		t.Stopped = o.isCancelled() && o.response.GetError() != nil
 	}
 	return err
 }

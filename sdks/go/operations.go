@@ -181,3 +181,15 @@ func (q *requestTable) Notice(reason, message string, blocks bool) {
 
 // hasUpdates reports whether all nodes of the cluster accept updates and notices.
 func (t *turn) hasUpdates() bool { return t.frame.Execution.GetNumber() != 0 }
+
+// checkCleanup warns of an effect that a cancellation has refused, if its goroutine already knew of that cancellation.
+func (r *requestTable) checkCleanup(t *branches.Thread, o *operation) {
+	switch o.request.Request.(type) {
+	case *hostv1.WorkflowRequest_Step, *hostv1.WorkflowRequest_Call, *hostv1.WorkflowRequest_Tell, *hostv1.WorkflowRequest_Child:
+		if t.Stopped {
+			r.Notice(branches.StepNotAwaited, `the operation "`+o.request.Name+`" has not run, because its branch or its context `+
+				"was cancelled. If it is a clean-up, request it with wf.Shielded(). Otherwise, return the error of a stopped operation", false)
+		}
+	}
+	t.Stopped = true
+}

@@ -37,12 +37,44 @@ def test_an_undo_waits_for_a_later_step_that_has_none(app):
     assert effects(run)[-2:] == [("ended", "b"), ("undo", "a")]
 
 
-def test_the_clean_up_of_a_cancelled_branch_waits_for_its_step(app):
-    branch = [catch(step("a", ms=4000)), shielded(step("unlock"))]
+@pytest.mark.parametrize("ms", [4000, 9000])
+def test_the_clean_up_of_a_cancelled_branch_waits_for_its_step(app, ms):
+    branch = [catch(step("a", ms=ms)), shielded(step("unlock"))]
     run = app.start(first(branch, [signal("go")]), signal("end"))
     run.logs("a").signal("go")
     run.logs("unlock")
     assert effects(run) == [("step", "a"), ("ended", "a"), ("step", "unlock")]
+
+
+@pytest.mark.parametrize("stop", ["cancel", "race", "timeout"])
+def test_a_clean_up_waits_for_a_step_that_ignores_its_abort(app, stop):
+    options = {"timeout_ms": 500, "attempts": 1} if stop == "timeout" else {}
+    work = [catch(step("a", ms=9000, **options)), shielded(step("unlock"))]
+    run = app.start(race("r", work=work, stop=[signal("stop")])).logs("r/work/a")
+    if stop != "timeout":
+        run.call("cancel" if stop == "cancel" else "signal.stop")
+    assert warnings(run, "cancelled" if stop == "cancel" else "completed") == []
+    assert effects(run)[1:] == [("ended", "r/work/a"), ("step", "r/work/unlock")]
+
+
+def test_a_clean_up_that_stops_waiting_for_a_step_is_reported(app):
+    slow = step("a", ms=45_000, timeout_ms=200, attempts=1)
+    run = app.start(catch(slow), shielded(step("unlock"))).waits("unlock")
+    [warning] = run.reaches("completed")["warnings"]
+    assert 'the clean-up "unlock" has begun while the step "a"' in warning["message"]
+
+
+def test_a_clean_up_does_not_wait_for_another_that_has_timed_out(app):
+    slow = step("a", ms=9000, timeout_ms=200, attempts=1)
+    run = app.start(shielded(catch(slow), step("b")))
+    assert warnings(run, "completed") == []
+    assert effects(run) == [("step", "a"), ("step", "b")]
+
+
+def test_a_branch_that_does_not_know_of_the_cancellation_gives_no_warning(app):
+    run = app.start(parallel([step("a", ms=2000), step("b")], [catch(signal("never"))]))
+    run.logs("a").waits("never").call("cancel")
+    assert (warnings(run, "cancelled"), run.names()) == ([], ["a"])
 
 
 def test_a_cancelled_run_warns_if_its_function_cancels_a_clean_up(app):

@@ -81,6 +81,11 @@ def check(program, state, events, acknowledged):
             assert name in state["unread"], warning
         elif warning["reason"] == "ATTEMPT_LOST":
             assert "undo" in program.steps[name] and state["status"] != "completed", warning
+        elif "has not run, because" in warning["message"]:
+            # The programs catch the errors of stopped operations.
+            assert warning["reason"] == "STEP_NOT_AWAITED", warning
+            path = warning["message"].split('"')[1]
+            assert all(it["name"] != path for it in events if it["event"] == "step"), warning
         elif "has lost its race before it finished" in warning["message"]:
             assert warning["reason"] == "STEP_NOT_AWAITED", warning
             # The signal and the operation must be in the same branch of a race.

@@ -145,6 +145,26 @@ def test_a_branch_cleans_up_after_a_cancellation(app):
     assert app.language == "rust" or run.names("ended") == ["r/work/unlock"]
 
 
+@pytest.mark.parametrize("stop", ["cancel", "race", "branch"])
+def test_a_clean_up_without_a_shield_runs_or_is_reported(app, stop):
+    work = [catch(sleep("a", DAY)), catch(step("unlock"))]
+    rest = [step("after"), signal("end")]
+    programs = {
+        "cancel": work,
+        "race": [race("r", work=work, stop=[signal("stop")]), *rest],
+        "branch": [first(work, [signal("stop")]), *rest],
+    }
+    run = app.start(*programs[stop]).waits("r/work/a" if stop == "race" else "a")
+    run.call("cancel" if stop == "cancel" else "signal.stop")
+    state = run.reaches("cancelled") if stop == "cancel" else run.waits("end").state()
+    messages = [it["message"] for it in state.get("warnings", [])]
+    is_reported = any('unlock" has not run' in it for it in messages)
+    # Rust drops a loser, and some languages cannot cancel a branch.
+    is_dropped = app.language == "rust" and stop != "cancel"
+    continues = stop == "branch" and "a" in [it["name"] for it in state["waiting"]]
+    assert is_reported or "unlock" in run.names() or is_dropped or continues, state
+
+
 def test_a_failure_does_not_drop_the_clean_up_of_a_sibling_silently(app):
     sibling = [catch(signal("never")), shielded(step("unlock"))]
     run = app.start(parallel(sibling, [signal("go"), fail("NO")]))

@@ -52,8 +52,8 @@ async def _plain_step(wf: Workflow) -> None:
 @pytest.mark.parametrize(
     ("work", "expected"),
     [
-        (_finally, "the step 'release' was stopped"),
-        (_native_shield, "the step 'release' was stopped"),
+        (_finally, 'the step "release" has not run'),
+        (_native_shield, 'the step "release" has not run'),
         (_except_cancelled, "the block at workflow_cleanup_tests.py:"),
         (_shielded_finally, ""),
         (_except_both, ""),
@@ -84,4 +84,4 @@ async def a_lost_race_warns_of_a_lost_cleanup(server: str, work: Work, warns: bo
     async with served(server, racing) as client:
         run = racing.ref(client, "r")
         await run.run()
-        assert ("the step 'r/work/release' was stopped" in await warnings_of(run)) == warns
+        assert ('the step "r/work/release" has not run' in await warnings_of(run)) == warns

@@ -46,6 +46,7 @@ mod patches;
 mod permits;
 mod queued_children;
 mod receiving;
+mod refused_clean_ups;
 mod reports;
 mod request;
 mod request_order;

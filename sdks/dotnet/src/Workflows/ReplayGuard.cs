@@ -98,6 +98,10 @@ internal sealed class ReplayGuard(RequestChannel requests, Action<string, Except
     public void OnStaleUndoVariable(string operation, string variable) => Warn(ArgumentsChanged, () =>
         $"The undo of {operation} reads the variable {variable}, which has changed since the function requested that operation. Copy it into a new local.");
 
+    public void OnRefusedCleanUp(string operation) => Warn("STEP_NOT_AWAITED", () =>
+        $"The operation \"{operation}\" has not run, because its token was cancelled. If it is a clean-up, request it with wf.Shielded(). "
+        + "Otherwise, do not catch the error of a stopped operation.");
+
     public void OnLostFields(string operation, string fields) => Warn(ErrorNotRestored, () =>
         $"The error of the operation {operation} has lost data in {fields}. The journal omits credentials, large values, and values that JSON "
         + "cannot restore exactly. Inspect the exception inside the step, or give such fields plain data types.");

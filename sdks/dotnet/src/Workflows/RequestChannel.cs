@@ -7,6 +7,8 @@ internal sealed record Operation(string Name, string Kind, object Content, bool 
 {
     public IReadOnlyList<CancellationToken> Cancellations { get; init; } = [];
 
+    public bool IsCancelled => Cancellations.Any(token => token.IsCancellationRequested);
+
     /// <summary>Runs an attempt of a step, and returns its report.</summary>
     public Func<AttemptOrder, Task<object>>? Attempt { get; init; }
 
@@ -37,6 +39,9 @@ internal sealed class RequestChannel
 
     /// <summary>Whether the host has reported that the function is idle, and has received no outcome since.</summary>
     private bool _mayMiss;
+
+    /// <summary>Whether the running branch was woken by the cancellation of an operation, or has since been refused one.</summary>
+    private bool _followsCancellation;
 
     public RequestChannel(Turn turn, Callbacks callbacks, Action<string, Exception?> log)
     {
@@ -80,8 +85,13 @@ internal sealed class RequestChannel
         {
             return outcome.Task;
         }
-        if (operation.Cancellations.Any(token => token.IsCancellationRequested))
+        if (operation.IsCancelled)
         {
+            if (_followsCancellation && operation.Kind is ("step" or "call" or "tell" or "child"))
+            {
+                Guard.OnRefusedCleanUp(operation.Name);
+            }
+            _followsCancellation = true;
             return Interlocked.Increment(ref _refusals) > RefusalsMax ? outcome.Task : Task.FromResult(operation.Stopped());
         }
         if (operation.Kind == "restart")
@@ -180,6 +190,7 @@ internal sealed class RequestChannel
         {
             // The answer to an idle check may have come between the response's arrival and this point.
             _mayMiss = false;
+            _followsCancellation = pending.Operation.IsCancelled && response.Error is not null;
             return pending.Outcome.TrySetResult(response);
         });
         return Task.CompletedTask;

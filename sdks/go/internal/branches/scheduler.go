@@ -20,7 +20,8 @@ const unwindWaitMax = time.Second
 
 // Thread is a goroutine that takes part in an execution.
 type Thread struct {
-	Branch *Branch // nil for a native goroutine
+	Branch  *Branch // nil for a native goroutine
+	Stopped bool    // its last operation that could be cancelled was cancelled
 
 	id          goroutines.ID
 	wake        chan struct{}

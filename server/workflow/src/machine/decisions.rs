@@ -134,6 +134,18 @@ impl Decisions {
         })
     }
 
+    /// Returns the prefix of the outermost scope around an operation that a cancellation or a lost race has stopped by now.
+    pub(super) fn stopped_scope(&self, name: &str, order: &Order) -> Option<String> {
+        if self.has_delivered_cancellation() {
+            return Some(String::new());
+        } else if self.races.is_empty() {
+            return None;
+        }
+        let (race, branch) = races_of(name)
+            .find(|(race, branch)| self.winner(race, order).is_some_and(|it| it != *branch))?;
+        Some(format!("{race}/{branch}/"))
+    }
+
     /// Returns the winner of a race, once the replay has reached that decision.
     pub(super) fn winner(&self, race: &str, order: &Order) -> Option<&str> {
         let (winner, rank) = self.races.get(race)?;

@@ -9,6 +9,7 @@ use super::{
     host::HostLink,
     lag::Lag,
     pacing::Pacing,
+    refused_clean_ups::RefusedCleanUps,
     request::has_capacity,
     tentative::Tentative,
     waits::{self, Receiver},
@@ -50,6 +51,7 @@ pub(super) struct Delivery {
     pub(super) catch_up: CatchUp,
     pub(super) lag: Lag,
     pub(super) limits: HeldLimits,
+    pub(super) clean_ups: RefusedCleanUps,
     /// True once the function has ended, so that it receives no more signals.
     pub(super) has_returned: bool,
 }
@@ -120,6 +122,7 @@ impl Delivery {
         self.catch_up.on_woken(history, outcome);
         self.lag.on_woken(cx, state, history, outcome);
         self.limits.on_woken(outcome);
+        self.clean_ups.on_woken(history, outcome);
         self.pacing.release(cx, history, host)
     }
 

@@ -254,6 +254,7 @@ impl Execution {
             Route::Replay { was_refused } => {
                 if was_refused {
                     self.compensation.count_refusal();
+                    self.delivery.clean_ups.on_refused(cx, state, &self.history, request);
                 }
                 match matching::check(cx, state, &mut self.history, request, (kind, &target)) {
                     Ok(()) => self.attach(state, asked),
@@ -273,6 +274,7 @@ impl Execution {
 
     fn on_refused(&mut self, cx: &mut Context<'_>, state: &mut RunState, asked: Asked, stop: Stop) {
         check_refused(cx, state, &self.history, &asked.request);
+        self.delivery.clean_ups.on_refused(cx, state, &self.history, &asked.request);
         // A branch that ignores these errors would keep the host and the node busy, so it gets no response.
         if !self.compensation.count_refusal() {
             let Asked { request, .. } = &asked;

@@ -11,6 +11,7 @@ use super::{
     attempts::Attempts,
     history::History,
     host::HostLink,
+    lifecycle::warn,
     operations::Outcome,
     permits,
     reports::{self, fail_interrupted},
@@ -80,6 +81,9 @@ impl Starter {
         host: &mut HostLink,
     ) {
         let is_held = awaits_stopped_step(state, &state.waiting.0[at]);
+        if !is_held {
+            check_overlap(cx, state, at);
+        }
         let pending = &mut state.waiting.0[at];
         let Some((request, rejection)) = self.requests.get_mut(&pending.name).map(Box::as_mut)
         else {
@@ -178,9 +182,29 @@ fn begin_wait(cx: &mut Context<'_>, state: &mut RunState, at: usize, due_at: Opt
 
 /// Returns true for a clean-up that would overtake a stopped step. Cancelling a branch wakes it before its step has ended.
 fn awaits_stopped_step(state: &RunState, pending: &Pending) -> bool {
-    pending.shielded
-        && matches!(pending.kind, Kind::Step | Kind::Call)
-        && state.waiting.iter().any(|it| it.state == Phase::Running && it.stop.is_some())
+    let is_stopping = |it: &Pending| it.state == Phase::Running && it.stop.is_some();
+    is_clean_up(pending)
+        && (state.waiting.iter().any(is_stopping) || state.stragglers.delays_clean_up())
+}
+
+fn is_clean_up(pending: &Pending) -> bool {
+    pending.shielded && matches!(pending.kind, Kind::Step | Kind::Call)
+}
+
+/// Warns if the operation at this position is a clean-up that has waited in vain for a stopped step.
+fn check_overlap(cx: &mut Context<'_>, state: &mut RunState, at: usize) {
+    let pending = &state.waiting.0[at];
+    if is_clean_up(pending)
+        && !pending.is_compensation()
+        && let Some(step) = state.stragglers.overlapped_by_clean_up()
+    {
+        let text = format!(
+            "the clean-up {:?} has begun while the step {step:?} was still ignoring its abort, so the step can take effect \
+             after it. Let the step end when it is aborted, or use `undo`",
+            pending.name
+        );
+        warn(cx, state, "STEP_NOT_AWAITED", text);
+    }
 }
 
 /// Returns true if an operation can end without a host. A new owner must then know of the running steps, or that operation

@@ -1,7 +1,7 @@
 //! The attempts that may still be running, although their operations have moved on: a body has ignored its stop, or its
 //! host has gone silent. They are stored as JSON in the run's state, and fields may only be added.
 //!
-//! While the node waits for a straggler, it keeps its permit, and delays its step's next attempt and all compensations.
+//! While the node waits for a straggler, it keeps its permit, and delays its step's next attempt, compensations and clean-ups.
 
 use callboard_proto::host::v1::StepUpdate;
 use callboard_types::limits;
@@ -33,7 +33,7 @@ pub(super) struct Straggler {
     pub(super) undo: bool,
     /// True if the attempt can outlive its host.
     is_remote: bool,
-    /// Until when compensations wait.
+    /// Until when compensations and clean-ups wait.
     pub(super) undo_at: Option<i64>,
     /// When the attempt is lost without a further update. `None` once the node no longer waits for it.
     lost_at: Option<i64>,
@@ -43,6 +43,9 @@ pub(super) struct Straggler {
     /// True if the step's limit has a concurrency.
     #[serde(skip_serializing_if = "is_default")]
     needs_permit: bool,
+    /// True if the step is a clean-up itself.
+    #[serde(skip_serializing_if = "is_default")]
+    is_shielded: bool,
 }
 
 /// The stragglers of a run, oldest first.
@@ -60,6 +63,7 @@ impl Straggler {
             undo: pending.undo,
             is_remote: pending.is_remote,
             needs_permit: pending.peer.is_some() && pending.concurrency() > 0,
+            is_shielded: pending.shielded || pending.is_compensation(),
             until: cx.now.after(pending.timeout_ms.max(limits::STEP_OVERRUN_WAIT_MIN_MS)),
             ..Self::default()
         }
@@ -138,6 +142,16 @@ impl Stragglers {
         let is_limited =
             |it: &Straggler| it.lost_at.is_some() && (has_permits || it.permit.is_some());
         self.0.iter().any(|it| it.undo_at.is_some() || is_limited(it))
+    }
+
+    /// A shielded step delays no clean-up, so that its timeout keeps the next one from waiting for it.
+    pub(super) fn delays_clean_up(&self) -> bool {
+        self.0.iter().any(|it| it.undo_at.is_some() && !it.is_shielded)
+    }
+
+    /// Returns a step that is still running, and that a clean-up would therefore overlap.
+    pub(super) fn overlapped_by_clean_up(&self) -> Option<&str> {
+        self.0.iter().find(|it| it.lost_at.is_some() && !it.is_shielded).map(|it| &*it.name)
     }
 
     /// Returns true if the update's attempt had a permit of a concurrency, and has lost it.

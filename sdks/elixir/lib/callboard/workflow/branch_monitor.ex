@@ -33,6 +33,21 @@ defmodule Callboard.Workflow.BranchMonitor do
 
   def received(monitor, _lineage, _fields, _response), do: monitor
 
+  @doc "Checks an operation of a cancelled branch. `count` is 1 if the branch did not know of that."
+  @spec refused_clean_up(map(), pos_integer()) :: [warning()]
+  def refused_clean_up(fields, count) do
+    if count > 1 and Enum.any?([:step, :call, :tell, :child], &is_map_key(fields, &1)) do
+      message =
+        "the operation #{inspect(fields.name)} has not run, because its branch was cancelled. " <>
+          "If it is a clean-up, request it with Workflow.shielded/1. " <>
+          "Otherwise, do not rescue the error of a stopped operation"
+
+      [{"STEP_NOT_AWAITED", message}]
+    else
+      []
+    end
+  end
+
   @doc "Checks a new operation. A loser that waits again is a listener, which misses nothing."
   @spec missed_signal(t(), [pid()], map()) :: [warning()]
   def missed_signal(monitor, lineage, fields) do

@@ -52,7 +52,7 @@ defmodule Callboard.Workflow.Branches do
     {pids, %{branches | cancelled: Enum.into(pids, branches.cancelled, &{&1, 0})}}
   end
 
-  @doc "Counts a refused operation of a cancelled branch, and returns the total."
+  @doc "Counts a stopped or refused operation of a cancelled branch, and returns the total."
   @spec count_refusal(t(), pid()) :: {pos_integer(), t()}
   def count_refusal(branches, pid),
     do: get_and_update_in(branches.cancelled[pid], &{&1 + 1, &1 + 1})

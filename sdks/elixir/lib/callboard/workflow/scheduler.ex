@@ -117,11 +117,13 @@ defmodule Callboard.Workflow.Scheduler do
       else: kill(state, Branches.descendants(state.branches, pid))
   end
 
-  defp call({:begin, %{fields: %{shielded: false}}}, {pid, _tag} = from, state)
+  defp call({:begin, %{fields: %{shielded: false} = fields}}, {pid, _tag} = from, state)
        when is_map_key(state.branches.cancelled, pid) do
     case Branches.count_refusal(state.branches, pid) do
       {count, branches} when count <= @refusals_max ->
-        reply(%{state | branches: branches}, from, cancelled())
+        %{state | branches: branches}
+        |> warn(BranchMonitor.refused_clean_up(fields, count))
+        |> reply(from, cancelled())
 
       _endless ->
         kill_with_warning(
@@ -324,7 +326,8 @@ defmodule Callboard.Workflow.Scheduler do
 
       true ->
         state = abandon(put_in(state.interrupted[operation.from], true), pid)
-        update_in(state.branches, &Branches.ready(&1, operation.from, cancelled()))
+        {_count, branches} = Branches.count_refusal(state.branches, pid)
+        %{state | branches: Branches.ready(branches, operation.from, cancelled())}
     end
   end
 

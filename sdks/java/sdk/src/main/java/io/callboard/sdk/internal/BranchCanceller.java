@@ -61,6 +61,17 @@ final class BranchCanceller {
     return operation.isCancelled();
   }
 
+  /** Returns the outcome of a new operation that must fail. Warns if it may be a clean-up. */
+  WorkflowResponse refuse(Operation operation) {
+    WorkflowRequest.Builder request = operation.request;
+    boolean hasEffect = request.hasStep() || request.hasCall() || request.hasTell() || request.hasChild();
+    if (hasEffect && operation.branch.hasSeenCancellation) {
+      requests.notices.refusedCleanUp(request.getName());
+    }
+    operation.branch.hasSeenCancellation = true;
+    return operation.stopped();
+  }
+
   /**
    * Waits while a cancelled branch has shielded operations. It does not wait for the branch's end, because nothing
    * interrupts a wait for another branch.

@@ -31,6 +31,8 @@ final class BranchScheduler {
     boolean cancelled;
     /** The number of operations that it has tried after its cancellation. */
     int refusals;
+    /** True once that cancellation has made one of its operations fail. */
+    boolean hasSeenCancellation;
 
     Branch(Branch parent) {
       this.parent = parent;

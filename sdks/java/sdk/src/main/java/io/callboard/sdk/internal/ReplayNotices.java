@@ -55,6 +55,12 @@ final class ReplayNotices {
     send("OUTER_HANDLE", finding + "; use the handle that the branch receives", false);
   }
 
+  void refusedCleanUp(String operation) {
+    String finding = "the operation \"" + operation + "\" has not run, because its branch was cancelled. ";
+    String remedy = "If it is a clean-up, request it with wf.shielded(). Otherwise, do not catch the error of a stopped operation";
+    send("STEP_NOT_AWAITED", finding + remedy, false);
+  }
+
   void argumentChanged(String step) {
     String finding = "a part of the argument of the step \"" + step + "\" cannot be copied, and has changed during the step";
     send("ARGUMENTS_CHANGED", finding + ", which a replay does not run; return the new value from the step", false);

@@ -194,10 +194,13 @@ final class WorkflowRequests {
         awaited.add(operation);
         send(request, response -> onResponse(operation, response));
       } else if (++caller.branch.refusals <= REFUSALS_MAX) {
-        return operation.stopped();
+        return canceller.refuse(operation);
       }
       scheduler.await(caller, List.of(operation.ended));
       checkRunning();
+      if (operation.isCancelled() && operation.response.hasError()) {
+        operation.branch.hasSeenCancellation = true;
+      }
       return operation.response;
     });
   }
