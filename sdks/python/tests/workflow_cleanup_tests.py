@@ -53,7 +53,7 @@ async def _plain_step(wf: Workflow) -> None:
     ("work", "expected"),
     [
         (_finally, 'the step "release" has not run'),
-        (_native_shield, 'the step "release" has not run'),
+        (_native_shield, "the step 'release' was stopped"),
         (_except_cancelled, "the block at workflow_cleanup_tests.py:"),
         (_shielded_finally, ""),
         (_except_both, ""),

@@ -110,7 +110,7 @@ const FUNCTIONS: Record<string, [run: (wf: Workflow) => Promise<unknown>, warnin
   "a constant in this that parallel steps read": [(wf) => paging(new Pager(wf), "readSize", true), /^$/],
   "an argument that a step only reads": [(wf) => wf.step("mail", (_, to) => to.forEach(String), { args: [new Set(["b", "a"])] }), /^$/],
   "an argument that a step changes and returns": [(wf) => wf.step("sort", (_, rows) => rows.sort(), { args: [[2, 1]] }), /^$/],
-  "a loser's clean-up": [(wf) => losing(wf, (wf) => wf.step("unlock", () => 1)), /^STEP_NOT_AWAITED: The step "r\/slow\/unlock" has not run/],
+  "a loser's clean-up": [(wf) => losing(wf, (wf) => wf.step("unlock", () => 1)), /^STEP_NOT_AWAITED: the step "r\/slow\/unlock" has not run/],
   "a loser's shielded clean-up": [(wf) => losing(wf, (wf) => wf.shielded().step("unlock", () => 1)), /^$/],
   "a loser's finally block": [
     (wf) => wf.race("r", {
@@ -123,7 +123,7 @@ const FUNCTIONS: Record<string, [run: (wf: Workflow) => Promise<unknown>, warnin
       },
       fast: (wf) => wf.now("now"),
     }).then(() => wf.step("later", () => 1)),
-    /^STEP_NOT_AWAITED: The step "r\/slow\/unlock" has not run/,
+    /^STEP_NOT_AWAITED: the step "r\/slow\/unlock" has not run/,
   ],
   "a loser that continues after its error": [
     (wf) => wf.race("r", {
@@ -133,7 +133,7 @@ const FUNCTIONS: Record<string, [run: (wf: Workflow) => Promise<unknown>, warnin
       },
       fast: (wf) => wf.now("now"),
     }).then(() => wf.step("later", () => 1)),
-    /^$/,
+    /^STEP_NOT_AWAITED: the step "r\/slow\/next" has not run/,
   ],
   "a patch without await": [async (wf) => Boolean(wf.patched("fee")) && wf.step("pay", () => 1), /^STEP_NOT_AWAITED: The function has not awaited the result of patched "fee"/],
   "an awaited patch": [async (wf) => (await wf.patched("fee")) && wf.step("pay", () => 1), /^$/],
