@@ -6,6 +6,7 @@ import pytest
 
 from programs import (
     DAY,
+    THROW,
     catch,
     fail,
     first,
@@ -75,6 +76,30 @@ def test_a_branch_that_does_not_know_of_the_cancellation_gives_no_warning(app):
     run = app.start(parallel([step("a", ms=2000), step("b")], [catch(signal("never"))]))
     run.logs("a").waits("never").call("cancel")
     assert (warnings(run, "cancelled"), run.names()) == ([], ["a"])
+
+
+def test_the_end_of_a_cancelled_run_does_not_wait_for_a_long_sleep(app):
+    work = [catch(sleep("a", DAY)), shielded(sleep("drain", 120_000), step("unlock"))]
+    run = app.start(race("r", work=work, stop=[signal("stop")])).waits("r/work/a")
+    run.call("cancel")
+    assert (warnings(run, "cancelled"), run.names()) == (["STEP_NOT_AWAITED"], [])
+
+
+def test_only_viewers_see_the_exception_of_a_clean_up(app):
+    run = app.start(catch(signal("never")), THROW).waits("never")
+    run.call("cancel")
+    assert "Traceback" in run.reaches("cancelled")["error"]["stackTrace"]
+    assert "Traceback" in app.node.run("workflows", "describe", run.actor)
+    assert "Traceback" not in json.dumps(run.call("status")) + str(
+        app.node.fail(f"{run.actor}/result")
+    )
+
+
+def test_the_cancellation_of_a_blocked_run_warns_of_its_clean_up(app):
+    run = app.start(step("lock"), THROW)
+    run.reaches("blocked")
+    run.call("cancel")
+    assert warnings(run, "cancelled") == ["CLEAN_UP_FAILED"]
 
 
 def test_a_cancelled_run_warns_if_its_function_cancels_a_clean_up(app):

@@ -10,6 +10,7 @@ from processes import TIMEOUT, eventually, kill_tree
 from programs import (
     DAY,
     HOUR,
+    THROW,
     call,
     catch,
     caught,
@@ -159,10 +160,61 @@ def test_a_clean_up_without_a_shield_runs_or_is_reported(app, stop):
     state = run.reaches("cancelled") if stop == "cancel" else run.waits("end").state()
     messages = [it["message"] for it in state.get("warnings", [])]
     is_reported = any('unlock" has not run' in it for it in messages)
-    # Rust drops a loser, and some languages cannot cancel a branch.
-    is_dropped = app.language == "rust" and stop != "cancel"
+    # Rust drops a loser, and the host without an SDK stops a cancelled branch without the node.
+    is_dropped = stop in {"rust": ["race", "branch"], "http": ["branch"]}.get(app.language, [])
+    # Some languages cannot cancel a branch.
     continues = stop == "branch" and "a" in [it["name"] for it in state["waiting"]]
     assert is_reported or "unlock" in run.names() or is_dropped or continues, state
+
+
+@pytest.mark.parametrize("stop", ["cancel", "signal.stop"])
+def test_the_end_of_a_run_waits_for_a_clean_up_that_sleeps(app, stop):
+    work = [catch(sleep("a", DAY)), shielded(sleep("drain", 2500), step("unlock"))]
+    run = app.start(race("r", work=work, stop=[signal("stop")]))
+    run.waits("r/work/a").waits("r/stop/stop").call(stop)
+    state = run.reaches("cancelled" if stop == "cancel" else "completed")
+    # Rust drops a loser.
+    assert app.language == "rust" or (run.names(), state.get("warnings")) == (
+        ["r/work/unlock"],
+        None,
+    )
+
+
+@pytest.mark.parametrize("bug", [THROW, shielded(step("unlock", fail="NO"))], ids=["bug", "step"])
+def test_a_clean_up_that_fails_after_a_cancellation_is_reported(app, bug):
+    run = app.start(step("book", undo={}), catch(signal("never")), bug).waits("never")
+    run.call("cancel")
+    state = run.reaches("cancelled")
+    assert [it["reason"] for it in state["warnings"]] == ["CLEAN_UP_FAILED"]
+    assert run.names("undo") == ["book"]
+
+
+@pytest.mark.parametrize("shape", ["parallel", "race", "lost race"])
+def test_a_bug_in_the_clean_up_of_a_branch_is_reported(app, shape):
+    work = [catch(signal("a")), shielded(step("unlock", ms=300)), THROW]
+    both = race("r", work=work, stop=[signal("stop")])
+    run = app.start(parallel([signal("stop")], work) if shape == "parallel" else both)
+    run.until(lambda state: len(state.get("waiting", [])) == 2)
+    run.call("signal.stop" if shape == "lost race" else "cancel")
+    state = run.until(lambda it: it["status"] in ("blocked", "cancelled", "completed"))
+    assert not run.names() or state["status"] == "blocked" or "warnings" in state
+
+
+def test_a_plain_cancellation_gives_no_warning(app):
+    work = parallel([signal("a")], [race("r", b=[sleep("b", DAY)], c=[step("c", until="never")])])
+    run = app.start(work).logs("r/c/c").waits("a")
+    run.call("cancel")
+    assert "warnings" not in run.reaches("cancelled")
+
+
+def test_a_shielded_race_does_not_delay_the_end_of_a_cancelled_run(app):
+    clean_up = shielded(race("r", ack=[signal("ack")], late=[sleep("late", 50_000)]))
+    run = app.start(catch(signal("never")), clean_up).waits("never")
+    run.call("cancel")
+    run.waits("r/late/late").signal("ack")
+    state = run.reaches("cancelled")
+    assert state["finishedAt"] - state["startedAt"] < 50_000
+    assert "warnings" not in state
 
 
 def test_a_failure_does_not_drop_the_clean_up_of_a_sibling_silently(app):

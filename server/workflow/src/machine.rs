@@ -37,6 +37,7 @@ mod late_reports;
 mod lifecycle;
 pub(crate) mod limiter;
 mod loser_permits;
+mod lost_clean_ups;
 mod matching;
 pub(crate) mod operations;
 mod order;
@@ -46,7 +47,6 @@ mod patches;
 mod permits;
 mod queued_children;
 mod receiving;
-mod refused_clean_ups;
 mod reports;
 mod request;
 mod request_order;
@@ -232,6 +232,9 @@ impl Run {
         self.updates.flush(cx, &mut self.state, self.execution.as_deref_mut());
         let has_no_events = self.has_not_begun && self.state.unread_signals == 0;
         let needs_no_host = has_no_events || self.state.blocked.is_some() && !self.state.has_undo;
+        if needs_no_host && self.state.operations > 0 {
+            lost_clean_ups::warn_of_blocked(cx, &mut self.state);
+        }
         lifecycle::cancel(cx, &mut self.state, lifecycle::cancellation("cancelled", reason, by));
         if needs_no_host {
             self.end(cx, End::Failed);

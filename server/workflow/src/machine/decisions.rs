@@ -18,13 +18,21 @@ enum Cancellation {
     Delivered,
 }
 
+/// The decision of a race.
+#[derive(Debug)]
+pub(super) struct Race {
+    winner: String,
+    pub(super) rank: Rank,
+    pub(super) at: i64,
+    pub(super) is_shielded: bool,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Decisions {
     cancellation: Cancellation,
     /// The entry of the cancellation, with its number.
     cancelled: Option<Box<(u64, Entry)>>,
-    /// The winner of each race, and the entry of that decision.
-    races: BTreeMap<String, (String, Rank)>,
+    races: BTreeMap<String, Race>,
     failing_at: Option<Rank>,
     /// The entries of the decisions that the replay has not reached.
     unreached: BTreeSet<Rank>,
@@ -43,7 +51,11 @@ impl Decisions {
     }
 
     pub(super) fn cancelling_since(&self) -> Option<i64> {
-        self.cancelled.as_deref().filter(|_| self.is_cancelling()).map(|(_, entry)| entry.at)
+        self.cancelled_at().filter(|_| self.is_cancelling())
+    }
+
+    pub(super) fn cancelled_at(&self) -> Option<i64> {
+        self.cancelled.as_deref().map(|(_, entry)| entry.at)
     }
 
     pub(super) fn has_delivered_cancellation(&self) -> bool {
@@ -56,7 +68,9 @@ impl Decisions {
     }
 
     pub(super) fn on_race(&mut self, race: &Entry, rank: Rank, order: &mut Order) {
-        self.races.insert(race.name.clone(), (race.target.clone(), rank));
+        let winner = race.target.clone();
+        let decision = Race { winner, rank, at: race.at, is_shielded: race.shielded };
+        self.races.insert(race.name.clone(), decision);
         self.add(rank, order);
     }
 
@@ -130,8 +144,14 @@ impl Decisions {
         counts: impl Fn(Rank) -> bool,
     ) -> bool {
         races_of(name).filter(|(race, _)| race.len() > outer_bytes).any(|(race, branch)| {
-            self.races.get(race).is_some_and(|(winner, rank)| branch != winner && counts(*rank))
+            self.races.get(race).is_some_and(|it| branch != it.winner && counts(it.rank))
         })
+    }
+
+    /// Returns the races that the operation has lost, outermost first.
+    pub(super) fn lost_by<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Race> {
+        races_of(name)
+            .filter_map(|(race, branch)| self.races.get(race).filter(|it| branch != it.winner))
     }
 
     /// Returns the prefix of the outermost scope around an operation that a cancellation or a lost race has stopped by now.
@@ -148,7 +168,7 @@ impl Decisions {
 
     /// Returns the winner of a race, once the replay has reached that decision.
     pub(super) fn winner(&self, race: &str, order: &Order) -> Option<&str> {
-        let (winner, rank) = self.races.get(race)?;
-        order.has_reached(*rank).then_some(winner)
+        let decision = self.races.get(race)?;
+        order.has_reached(decision.rank).then_some(&decision.winner)
     }
 }

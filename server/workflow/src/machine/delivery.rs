@@ -8,8 +8,8 @@ use super::{
     history::History,
     host::HostLink,
     lag::Lag,
+    lost_clean_ups::{self, LostCleanUps},
     pacing::Pacing,
-    refused_clean_ups::RefusedCleanUps,
     request::has_capacity,
     tentative::Tentative,
     waits::{self, Receiver},
@@ -51,7 +51,7 @@ pub(super) struct Delivery {
     pub(super) catch_up: CatchUp,
     pub(super) lag: Lag,
     pub(super) limits: HeldLimits,
-    pub(super) clean_ups: RefusedCleanUps,
+    pub(super) clean_ups: LostCleanUps,
     /// True once the function has ended, so that it receives no more signals.
     pub(super) has_returned: bool,
 }
@@ -123,6 +123,7 @@ impl Delivery {
         self.lag.on_woken(cx, state, history, outcome);
         self.limits.on_woken(outcome);
         self.clean_ups.on_woken(history, outcome);
+        lost_clean_ups::check_outcome(cx, state, history, outcome);
         self.pacing.release(cx, history, host)
     }
 

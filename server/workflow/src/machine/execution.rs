@@ -479,7 +479,7 @@ impl Execution {
         {
             let (request, winner) = self.deferred.take_winner(at);
             self.host.wake(cx, request.index, Some(Response::Winner(winner.clone())));
-            self.tentative.add_winner(request.name, winner, self.history.position(), cx.now.tick);
+            self.tentative.add_winner(request, winner, self.history.position(), cx.now.tick);
         } else if has_continued && self.confirm(cx, state) {
             self.has_progressed = true;
         } else if self.delivery.catch_up.is_active() {

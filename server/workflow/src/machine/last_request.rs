@@ -3,15 +3,16 @@
 use callboard_proto::host::v1::{
     WorkflowFinish, WorkflowRequest, workflow_finish::Outcome, workflow_request::Request,
 };
-use callboard_types::Tick;
+use callboard_types::{Tick, limits};
 
 use super::{
     compensation::{self, Compensation},
+    decisions::Race,
     dropped_signals,
     ending::End,
     history::History,
     host::HostLink,
-    lifecycle,
+    lifecycle, lost_clean_ups,
     operations::Outcome as OperationOutcome,
     pacing::Pacing,
     request::identify,
@@ -82,8 +83,8 @@ impl LastRequest {
         true
     }
 
-    /// Returns true while lost or cancelled branches may still clean up with shielded operations. Their shielded sleeps,
-    /// signals and children do not count, because they could keep the run from ever ending.
+    /// Returns true while lost or cancelled branches may still clean up with shielded operations. Their shielded signals,
+    /// children and long sleeps do not count, because they could keep the run from ever ending.
     pub(super) fn awaits_clean_up(
         &self,
         cx: &mut Context<'_>,
@@ -100,6 +101,7 @@ impl LastRequest {
             // The compensation of a cancelled run would wait for them anyway.
             Kind::Call | Kind::Child if it.stop.is_some() => state.cancelled || is_recent,
             Kind::Call | Kind::Limit => it.stop.is_none(),
+            Kind::Sleep => is_short_clean_up(it, history),
             _ => false,
         };
         state.waiting.iter().any(|it| is_awaited(it) && is_stopped(&it.name))
@@ -114,23 +116,15 @@ impl LastRequest {
         state: &mut RunState,
         (history, host, compensation): (&History, &mut HostLink, &mut Compensation),
     ) -> Option<End> {
+        lost_clean_ups::check_end(cx, state, &self.request);
         if !self.is_failure(state) {
             warn_of_unfinished_loser(cx, state, history);
             dropped_signals::check_stopped(cx, state, history, |it| it.state == Phase::Queued);
         }
         let may_restart = self.may_restart(state);
         let WorkflowRequest { index, request, .. } = self.request;
-        // A wait that has lost a shielded race is no clean-up.
-        let has_lost = |it: &Pending| {
-            it.kind.is_wait()
-                && history
-                    .decisions
-                    .has_lost(&it.name, 0, |race| (1..=race.entry()).contains(&it.group))
-        };
-        let is_cut_short = |it: &&Pending| {
-            it.shielded && it.stop.is_none() && !it.is_compensation() && !has_lost(it)
-        };
-        let cut_short = state.waiting.iter().find(is_cut_short).map(|it| it.name.clone());
+        let cut_short = state.waiting.iter().find(|it| is_clean_up(it, history));
+        let cut_short = cut_short.map(|it| it.name.clone());
         if let Some(name) = cut_short {
             warn_of_clean_up(cx, state, &name);
         }
@@ -157,6 +151,26 @@ impl LastRequest {
         compensation.wait(index, has_ended);
         None
     }
+}
+
+/// Returns true for a shielded operation in progress, except for a wait that has competed in a race and lost. A cancellation
+/// also decides a race that is not shielded, possibly after the clean-up of another branch has begun.
+fn is_clean_up(pending: &Pending, history: &History) -> bool {
+    let is_cancelled = history.decisions.has_delivered_cancellation();
+    let has_competed = |race: &Race| {
+        (1..=race.rank.entry()).contains(&pending.group) && (race.is_shielded || !is_cancelled)
+    };
+    let has_lost =
+        pending.kind.is_wait() && history.decisions.lost_by(&pending.name).any(has_competed);
+    pending.shielded && pending.stop.is_none() && !pending.is_compensation() && !has_lost
+}
+
+/// Returns true for the sleep of a clean-up that ends soon after the cancellation or the lost race.
+fn is_short_clean_up(sleep: &Pending, history: &History) -> bool {
+    let lost = || history.decisions.lost_by(&sleep.name);
+    let stopped_at = lost().map(|it| it.at).chain(history.decisions.cancelled_at()).max();
+    let deadline = stopped_at.map(|at| at.saturating_add_unsigned(limits::CLEAN_UP_SLEEP_MAX_MS));
+    is_clean_up(sleep, history) && lost().all(|it| !it.is_shielded) && sleep.due_at <= deadline
 }
 
 /// Returns true for a call or a child that a race has stopped.

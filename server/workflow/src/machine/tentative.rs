@@ -24,8 +24,8 @@ const WAIT_MS: u64 = 1_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Tentative {
-    /// Each race with its winner, and the value for [`Entry::before`].
-    races: Vec<(String, String, u64)>,
+    /// Each race with its winner, and the values for [`Entry::before`] and [`Entry::shielded`].
+    races: Vec<(String, String, u64, bool)>,
     abandoned: Vec<String>,
     /// The entries of the operations that were abandoned before they began. A replay could begin them otherwise.
     unbegun: BTreeMap<String, Entry>,
@@ -50,11 +50,17 @@ impl Tentative {
     }
 
     pub(super) fn has_lost(&self, name: &str) -> bool {
-        self.races.iter().any(|(race, winner, _)| is_loser(name, race, winner))
+        self.races.iter().any(|(race, winner, ..)| is_loser(name, race, winner))
     }
 
-    pub(super) fn add_winner(&mut self, race: String, winner: String, before: u64, now: Tick) {
-        self.races.push((race, winner, before));
+    pub(super) fn add_winner(
+        &mut self,
+        race: WorkflowRequest,
+        winner: String,
+        before: u64,
+        now: Tick,
+    ) {
+        self.races.push((race.name, winner, before, race.shielded));
         self.since.get_or_insert(now);
     }
 
@@ -136,7 +142,7 @@ impl Tentative {
         history: &History,
     ) -> Vec<String> {
         self.check_signals(cx, state, history);
-        for (race, winner, before) in &self.races {
+        for (race, winner, before, shielded) in &self.races {
             state.operations += 1;
             state.skippable.clear();
             let entry =
@@ -145,13 +151,14 @@ impl Tentative {
                 name: race.clone(),
                 target: winner.clone(),
                 before: *before,
+                shielded: *shielded,
                 ..entry
             });
         }
         self.confirm_releases(cx, state, history);
         let Self { races, abandoned, mut unbegun, .. } = std::mem::take(self);
         // The function has received all the winners by now, so a replay must do that before it sees a stopped loser.
-        for (race, winner, _) in &races {
+        for (race, winner, ..) in &races {
             state
                 .waiting
                 .stop(cx, Stop::Abandoned, |it| is_loser(&it.name, race, winner) && !it.shielded);
@@ -161,7 +168,7 @@ impl Tentative {
             it.shielded
                 && abandoned.contains(&it.name)
                 && !history.is_loser(&it.name)
-                && races.iter().all(|(race, winner, _)| !is_loser(&it.name, race, winner))
+                && races.iter().all(|(race, winner, ..)| !is_loser(&it.name, race, winner))
         };
         let clean_up = state.waiting.iter().find(is_clean_up).filter(|_| state.cancelled);
         if let Some(Pending { name, .. }) = clean_up {
@@ -173,7 +180,7 @@ impl Tentative {
         }
         state.waiting.stop(cx, Stop::Abandoned, |it| abandoned.contains(&it.name));
         late_outcomes::stop(cx, history, |it| {
-            let has_lost = races.iter().any(|(race, winner, _)| is_loser(&it.name, race, winner));
+            let has_lost = races.iter().any(|(race, winner, ..)| is_loser(&it.name, race, winner));
             has_lost && !it.shielded || abandoned.contains(&it.name)
         });
         unbegun.retain(|name, _| history.get(name).is_none() && !request::is_journal_full(state));
