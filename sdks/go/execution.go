@@ -55,6 +55,8 @@ type execution struct {
 	unstarted     map[*operation]bool // the steps that have a nonce, and no response yet
 	neededBodies  int                 // the running attempts whose result the run may still store
 	mayMiss       bool                // the host has reported that the function is idle, and has handed over nothing since
+
+	end *hostv1.WorkflowRequest // the request with which the function has ended or restarted
 }
 
 type turnOutcome struct {
@@ -341,10 +343,8 @@ func (x *execution) exchange(t *branches.Thread, o *operation) error {
 	x.requests.checkHandle(o)
 	if o.request.GetFinish() != nil || o.request.GetRestart() != nil {
 		x.requests.Settled() // the node must learn of cancelled operations first
-		x.unread.report(x)
-		if o.request.GetFinish().GetOutcome() == nil {
-			x.failures.report(&x.requests)
-		}
+		x.end = o.request
+		x.reportUnread()
 	}
 	err := x.requests.send(o.request, func(response *hostv1.WorkflowResponse) { x.onResponse(o, response) })
 	if err == nil && !x.requests.await(t, o) {
@@ -383,7 +383,12 @@ func (x *execution) onResponse(o *operation, response *hostv1.WorkflowResponse) 
 func (x *execution) checkIdle(check *hostv1.WorkflowIdleCheck) {
 	answer := &hostv1.WorkflowRequest{Request: &hostv1.WorkflowRequest_Idle{Idle: check.Number}}
 	if check.Quick {
-		x.locked(func() { x.scheduler.Enqueue(func() { x.requests.post(answer) }) })
+		x.locked(func() {
+			x.scheduler.Enqueue(func() {
+				x.reportUnread() // stopped branches still clean up after the function's end
+				x.requests.post(answer)
+			})
+		})
 	} else {
 		go x.reportIdle(answer)
 	}

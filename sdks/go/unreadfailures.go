@@ -46,6 +46,17 @@ func (x *execution) recordFailure(branch *branches.Branch, err error) {
 	})
 }
 
+// reportUnread warns of the errors of branches, if the function has ended. It needs the scheduler's lock.
+func (x *execution) reportUnread() {
+	if x.end == nil {
+		return
+	}
+	x.unread.report(x)
+	if x.end.GetFinish().GetOutcome() == nil {
+		x.failures.report(&x.requests)
+	}
+}
+
 func isStop(err error) bool {
 	e, _ := err.(*Error)
 	return e != nil && (e.Reason == "OPERATION_STOPPED" || e.Reason == "RUN_CANCELLED")

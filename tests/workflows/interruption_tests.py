@@ -189,15 +189,16 @@ def test_a_clean_up_that_fails_after_a_cancellation_is_reported(app, bug):
     assert run.names("undo") == ["book"]
 
 
-@pytest.mark.parametrize("shape", ["parallel", "race", "lost race"])
-def test_a_bug_in_the_clean_up_of_a_branch_is_reported(app, shape):
-    work = [catch(signal("a")), shielded(step("unlock", ms=300)), THROW]
-    both = race("r", work=work, stop=[signal("stop")])
-    run = app.start(parallel([signal("stop")], work) if shape == "parallel" else both)
-    run.until(lambda state: len(state.get("waiting", [])) == 2)
-    run.call("signal.stop" if shape == "lost race" else "cancel")
+@pytest.mark.parametrize("stop", ["cancel", "signal.stop"])
+@pytest.mark.parametrize("bug", [THROW, shielded(step("b", fail="NO"))], ids=["bug", "step"])
+def test_a_clean_up_that_fails_after_the_end_of_the_function_is_reported(app, stop, bug):
+    work = [catch(signal("a")), shielded(step("unlock", ms=300)), bug]
+    run = app.start(race("r", work=work, stop=[signal("stop")]))
+    run.waits("r/work/a").waits("r/stop/stop").call(stop)
     state = run.until(lambda it: it["status"] in ("blocked", "cancelled", "completed"))
-    assert not run.names() or state["status"] == "blocked" or "warnings" in state
+    is_reported = state["status"] == "blocked" or "warnings" in state
+    # Rust drops a loser, and only an SDK can see the exception that ends a branch.
+    assert is_reported or app.language in ("rust", "http"), state
 
 
 def test_a_plain_cancellation_gives_no_warning(app):

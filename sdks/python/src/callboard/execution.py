@@ -88,6 +88,7 @@ class Execution:
         self._warnings: set[str] = set()
         self._repeated_warnings: list[pb.WorkflowNotice] = []
         self._is_blocked = False
+        self._has_returned = False
         self._awaited_outcomes = 0
         self._signals = SignalWaits()
         self._patches: dict[str, asyncio.Future[pb.WorkflowResponse]] = {}
@@ -241,6 +242,9 @@ class Execution:
         def answer() -> None:
             if not check.quick:
                 self._branches.report_unawaited()
+            if self._has_returned:
+                # The losers of races still clean up then.
+                self._branches.report_unread_failures()
             request = pb.WorkflowRequest(idle=check.number)
             if self._number and not check.quick and (wait := self._branches.foreign_wait()):
                 request.foreign_wait.description = wait.description
@@ -288,6 +292,7 @@ class Execution:
         if kind in ("finish", "restart"):
             self._branches.report_unawaited()
         if _is_normal_end(request):
+            self._has_returned = True
             self._branches.report_unread_failures()
         if kind in ("signal", "finish", "restart") and (
             unread := self._signals.describe_unread(request.signal.signal)

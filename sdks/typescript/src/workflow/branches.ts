@@ -55,6 +55,8 @@ export class Branches {
   #yielding = 0;
   #yields = 0;
   #iteration = -1;
+  /** True once the function has returned or restarted. The losers of its races still clean up then. */
+  hasReturned = false;
   #waits: Set<NativeWait> | undefined;
   /** The native wait that has ended since the last event. */
   #cause: string | undefined;
@@ -192,7 +194,8 @@ export class Branches {
   /** Warns of the signals and the exceptions that are lost when the function ends or restarts. */
   checkEnd(end: "return" | "restart" | "throw"): void {
     this.#races?.reportUnread((_, isCertain) => isCertain || end === "restart");
-    this.#unread?.report(end !== "throw");
+    this.hasReturned = end !== "throw";
+    this.#unread?.report(this.hasReturned);
   }
 
   /** Blocks the run if a replay may not repeat the request that follows. */

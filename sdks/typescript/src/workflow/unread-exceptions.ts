@@ -37,7 +37,11 @@ export class UnreadExceptions {
 
   /** Adds the error of a shielded operation that has ended a loser of `wf.race`. */
   addFailedCleanup(thrown: unknown): void {
-    this.#failedCleanups.push(thrown);
+    if (this.#branches.hasReturned) {
+      this.#warnOfFailure(thrown);
+    } else {
+      this.#failedCleanups.push(thrown);
+    }
   }
 
   /** Adds the outcome of `patched`. A condition without `await` would always choose the new code. */

@@ -76,8 +76,8 @@ defmodule Callboard.Workflow.Scheduler do
       |> record_join(from, reply)
       |> reply(from, reply)
     else
-      # The losers of races still clean up after the return.
-      state = if state.errors.returned?, do: warn_of_unread(state), else: state
+      # The losers of races still clean up after the function's end.
+      state = if state.errors.ended?, do: warn_of_unread(state), else: state
       {{:value, {request, response}}, responses} = :queue.out(state.responses)
       deliver(%{state | responses: responses}, request, response)
     end

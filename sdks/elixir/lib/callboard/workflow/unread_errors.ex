@@ -13,6 +13,7 @@ defmodule Callboard.Workflow.UnreadErrors do
             caught: MapSet.new(),
             losers: MapSet.new(),
             cleaning: MapSet.new(),
+            ended?: false,
             returned?: false
 
   @type t :: %__MODULE__{}
@@ -46,9 +47,17 @@ defmodule Callboard.Workflow.UnreadErrors do
   @spec requested(t(), [pid()], map()) :: t()
   def requested(errors, lineage, fields) do
     cond do
-      fields[:finish] == %{} or is_map_key(fields, :restart) -> %{errors | returned?: true}
-      fields[:shielded] -> update_in(errors.cleaning, &Enum.into(lineage, &1))
-      true -> errors
+      fields[:finish] == %{} or is_map_key(fields, :restart) ->
+        %{errors | ended?: true, returned?: true}
+
+      is_map_key(fields, :finish) ->
+        %{errors | ended?: true}
+
+      fields[:shielded] ->
+        update_in(errors.cleaning, &Enum.into(lineage, &1))
+
+      true ->
+        errors
     end
   end
 

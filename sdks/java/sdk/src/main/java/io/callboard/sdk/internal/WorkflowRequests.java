@@ -84,6 +84,8 @@ final class WorkflowRequests {
   private final Set<Operation> awaited = new LinkedHashSet<>();
   /** The steps that have a nonce, and no response yet. */
   private final Set<Operation> unstarted = new LinkedHashSet<>();
+  /** Reports unread exceptions once the function has ended. Stopped branches still clean up then. */
+  private Runnable reportAfterEnd = () -> {};
   private int nextIndex;
   /** True if the host has reported that the function is idle, and has received no outcome since. */
   private boolean mayMiss;
@@ -218,7 +220,9 @@ final class WorkflowRequests {
       losers.findUnread(operation.signal()).ifPresent(wait -> notices.unreadSignal(wait.request.getName()));
     }
     if (request.hasFinish() || request.hasRestart()) {
-      reportUnread.accept(!request.getFinish().hasFailure() && !request.getFinish().hasException());
+      boolean isNormalEnd = !request.getFinish().hasFailure() && !request.getFinish().hasException();
+      reportAfterEnd = () -> reportUnread.accept(isNormalEnd);
+      reportAfterEnd.run();
     }
     checkHandle(operation);
   }
@@ -276,6 +280,7 @@ final class WorkflowRequests {
   void answer(WorkflowIdleCheck check) {
     scheduler.locked(() -> scheduler.enqueue(() -> {
       WorkflowRequest.Builder answer = WorkflowRequest.newBuilder().setIdle(check.getNumber());
+      reportAfterEnd.run();
       if (!check.getQuick()) {
         mayMiss = hasUpdates();
         reportUnread.accept(false);
