@@ -48,6 +48,8 @@ type Error struct {
 
 	classified bool // FromActor is authoritative, because the error comes from a node or the SDK
 	cause      error
+
+	isCancellation bool // a workflow's operation has failed because a run was cancelled
 }
 
 // Errorf returns an error with which an action rejects a call. As in [fmt.Errorf], the verb %w wraps a cause. The caller
@@ -84,7 +86,7 @@ func (e *Error) Is(target error) bool {
 	if other, ok := target.(*Error); ok {
 		return other != nil && e.Reason == other.Reason
 	}
-	return target == context.Canceled && (e.Code == codes.Canceled || e.Reason == "OPERATION_STOPPED") ||
+	return target == context.Canceled && (e.Code == codes.Canceled || e.Reason == "OPERATION_STOPPED" || e.isCancellation) ||
 		target == context.DeadlineExceeded && e.Code == codes.DeadlineExceeded
 }
 

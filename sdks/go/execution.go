@@ -185,6 +185,7 @@ func (x *execution) errorOf(response *hostv1.WorkflowResponse) error {
 	if failure == nil {
 		return nil
 	}
+	failure.isCancellation = failure.Reason == "RUN_CANCELLED"
 	failure.cause = errorchain.Decode(response.ErrorClass, errorchain.Owner{
 		Outer: failure, Original: x.originals.Of(response.ErrorClass), Unrelated: ErrSuspended,
 		Restored:  func(own error) { x.restored.Store(&own, failure) },

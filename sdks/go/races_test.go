@@ -243,3 +243,20 @@ func TestALoserThatItsContextHasCancelledDoesNotWarn(t *testing.T) {
 	}, "a")
 	equal(t, runResult(t, node)+warnings(t, node).Error(), "a[]")
 }
+
+func TestTheErrorOfACancelledRunMatchesContextCanceled(t *testing.T) {
+	matches := make(chan bool, 8)
+	node := startRun(t, callboardtest.Options{}, func(wf *workflow, _ string) (string, error) {
+		_, err := nap(wf)
+		if !errors.Is(err, callboard.ErrSuspended) {
+			matches <- errors.Is(err, context.Canceled)
+		}
+		return "", err
+	})
+	node.Advance(time.Hour)
+	call(t, node.Client, onboard.Cancel, callboard.Cancellation{})
+	equal(t, <-matches, true)
+	_, err := onboard.Result(t.Context(), node.Client, "k")
+	equal(t, callboard.Reason(err), "RUN_CANCELLED")
+	equal(t, errors.Is(err, context.Canceled), false)
+}

@@ -85,6 +85,32 @@ def test_the_end_of_a_cancelled_run_does_not_wait_for_a_long_sleep(app):
     assert (warnings(run, "cancelled"), run.names()) == (["STEP_NOT_AWAITED"], [])
 
 
+def test_the_time_outside_its_sleeps_does_not_shorten_a_clean_up(app):
+    clean_up = shielded(step("drain", ms=2000), sleep("cool", 500), step("unlock"))
+    run = app.start(race("r", work=[catch(signal("a")), clean_up], stop=[signal("stop")]))
+    run.waits("r/work/a").signal("stop")
+    run.logs("r/work/drain")
+    app.node.advance(120_000)
+    assert (warnings(run, "completed"), run.names()[-1]) == ([], "r/work/unlock")
+
+
+def test_the_sleeps_of_a_clean_up_delay_the_end_for_a_minute_in_total(app):
+    clean_up = shielded(sleep("first", 40_000), step("a"), sleep("second", 40_000), step("b"))
+    run = app.start(race("r", work=[catch(signal("x")), clean_up], stop=[signal("stop")]))
+    run.waits("r/work/x").signal("stop")
+    run.waits("r/work/first")
+    app.node.advance(41_000)
+    assert (warnings(run, "completed"), run.names()) == (["STEP_NOT_AWAITED"], ["r/work/a"])
+
+
+@pytest.mark.parametrize("is_awaited", [True, False])
+def test_a_signal_after_the_last_wait_is_reported(app, key, is_awaited):
+    run = app.start(signal("request", timeout_ms=0), step("last", until=key)).logs("last")
+    run.signal("request" if is_awaited else "other")
+    app.release(key)
+    assert warnings(run, "completed") == ["SIGNAL_UNREAD"] * is_awaited
+
+
 def test_only_viewers_see_the_exception_of_a_clean_up(app):
     run = app.start(catch(signal("never")), THROW).waits("never")
     run.call("cancel")

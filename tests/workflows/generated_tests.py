@@ -77,7 +77,7 @@ def check(program, state, events, acknowledged):
         name = warning["message"].split('"')[1].split("/")[-1]
         if warning["reason"] == "RESULT_AFTER_TIMEOUT":
             assert "timeout_ms" in program.steps[name], warning
-        elif warning["reason"] == "SIGNAL_OVERTAKEN":
+        elif warning["reason"] in ("SIGNAL_OVERTAKEN", "SIGNAL_UNREAD"):
             assert name in state["unread"], warning
         elif warning["reason"] == "ATTEMPT_LOST":
             assert "undo" in program.steps[name] and state["status"] != "completed", warning

@@ -85,3 +85,43 @@ async def a_lost_race_warns_of_a_lost_cleanup(server: str, work: Work, warns: bo
         run = racing.ref(client, "r")
         await run.run()
         assert ('the step "r/work/release" has not run' in await warnings_of(run)) == warns
+
+
+@pytest.mark.parametrize("work", [_shielded_finally, _plain_step])
+async def a_return_warns_of_the_cleanup_of_a_background_task(server: str, work: Work) -> None:
+    @workflow(name=f"leaving{work.__name__}")
+    async def leaving(wf: Workflow, _: None) -> bool:
+        task = asyncio.ensure_future(work(wf))
+        await wf.sleep("s", 0.1)
+        return task.done()
+
+    async with served(server, leaving) as client:
+        run = leaving.ref(client, "r")
+        await run.run()
+        warns = "the block at workflow_cleanup_tests.py:" in await warnings_of(run)
+        assert warns == (work is _shielded_finally)
+
+
+async def a_cancelled_task_group_finishes_a_cleanup_that_sleeps(server: str) -> None:
+    async def hold(wf: Workflow, seconds: float) -> None:
+        try:
+            await wf.signal("never")
+        finally:
+            await wf.shielded().sleep("drain", seconds)
+            await wf.shielded().step("release", released.append, seconds)
+
+    @workflow
+    async def grouped(wf: Workflow, _: None) -> None:
+        async with asyncio.TaskGroup() as group:
+            group.create_task(hold(wf.scope("a"), 0.1))
+            group.create_task(hold(wf.scope("b"), 2))
+
+    released: list[float] = []
+    async with served(server, grouped) as client:
+        run = grouped.ref(client, "r")
+        await run.start()
+        await until(run.status, lambda status: len(status["waiting"]) == 2)
+        await run.cancel()
+        with pytest.raises(CallError):
+            await run.result()
+    assert released == [0.1, 2]

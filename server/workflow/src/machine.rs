@@ -8,6 +8,7 @@ mod attempts;
 mod captured;
 mod catch_up;
 mod checkpoints;
+mod clean_up_sleeps;
 mod commands;
 mod compensation;
 mod conditional_notices;
@@ -507,6 +508,7 @@ impl Run {
             End::Returned(value) => {
                 state.result = Some(value);
                 lifecycle::check_awaited(cx, state, &[Kind::Step, Kind::Child]);
+                dropped_signals::check_late(cx, state, &history.unwrap_or_default());
                 return lifecycle::finish(cx, state, Status::Completed);
             }
             End::Failed if state.cancelled => {

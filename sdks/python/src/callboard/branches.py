@@ -11,11 +11,12 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any, Protocol
 
-from . import foreignwaits
+from . import foreignwaits, skippedcleanups
 from .codemonitor import RUNNING, Monitor
 from .foreignwaits import TOLERATED, ForeignWait
-from .losers import BranchTask, mark_lost
+from .losers import BranchTask, current_branch, mark_lost
 from .ownobjects import OwnObjects
+from .racebranches import ENCLOSING
 from .receivers import Receivers, find_shared_roots
 from .stablesets import NumberedFuture
 from .unawaited import UnawaitedOperations
@@ -135,6 +136,13 @@ class Branches:
         for error in (*unread, *self.failed_cleanups):
             if error is not None and id(error) not in seen:
                 self._warn("UNREAD_EXCEPTION", describe_unread_failure(error))
+
+    def report_skipped_cleanups(self) -> None:
+        """Warns of a task with a clean-up that the function leaves behind. Losers run theirs."""
+        for task in self._tasks:
+            has_lost = any(it.has_lost for it in task.get_context().get(ENCLOSING, ()))
+            if not (has_lost or task.cancelling() or task is current_branch()):
+                skippedcleanups.check_abandoned(task, self._warn)
 
     def report_changed_receivers(self) -> None:
         """Warns of a running step that has changed an object of the function."""

@@ -17,6 +17,8 @@ from .workflowfailure import STOPS
 
 #: The operations that end by themselves. A wait could keep a cancelled task for ever.
 _BOUNDED = ("step", "call", "tell")
+#: The longest sleep of a clean-up for which the node delays the end of a run.
+_SLEEP_MAX_MS = 60_000
 
 
 def check_postponed(request: WorkflowRequest, warn: Callable[[str, str], None]) -> None:
@@ -86,4 +88,10 @@ async def await_outcome(
 
 
 def _is_cleanup(request: WorkflowRequest) -> bool:
-    return request.shielded and request.WhichOneof("request") in _BOUNDED
+    kind = request.WhichOneof("request")
+    is_short_sleep = (
+        kind == "sleep"
+        and not request.sleep.until_ms
+        and request.sleep.duration_ms <= _SLEEP_MAX_MS
+    )
+    return request.shielded and (kind in _BOUNDED or is_short_sleep)

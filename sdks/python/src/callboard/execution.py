@@ -293,6 +293,7 @@ class Execution:
             self._branches.report_unawaited()
         if _is_normal_end(request):
             self._has_returned = True
+            self._branches.report_skipped_cleanups()
             self._branches.report_unread_failures()
         if kind in ("signal", "finish", "restart") and (
             unread := self._signals.describe_unread(request.signal.signal)

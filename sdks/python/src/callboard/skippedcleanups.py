@@ -1,15 +1,16 @@
-"""Finds the clean-up that a restart or a cancellation skips. It does not run while the node accepts
-warnings, so the source must show it in advance.
+"""Finds the clean-up that a restart, a cancellation or the function's end skips. It does not run
+while the node accepts warnings, so the source must show it in advance.
 """
 
 import ast
+import asyncio
 import contextlib
 import functools
 import inspect
 import linecache
 import os
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from types import FrameType
 
 from .errorhandlers import is_of_sdk
@@ -42,10 +43,22 @@ def check_cancellation(warn: Callable[[str, str], None]) -> None:
         )
 
 
-def _find_block(matches: Callable[[_Block, FrameType], bool]) -> str | None:
+def check_abandoned(task: asyncio.Task[object], warn: Callable[[str, str], None]) -> None:
+    """Warns if the function ends while this task is inside a block that ends with an operation."""
+    if place := _find_block(_ends_with_finally, _frames_of(task)):
+        warn(
+            "STEP_NOT_AWAITED",
+            f"the clean-up of the block at {place} has not run, because the function has ended "
+            "before its task; cancel that task and await it first",
+        )
+
+
+def _find_block(
+    matches: Callable[[_Block, FrameType], bool], frames: Iterable[FrameType] | None = None
+) -> str | None:
     # The parser can also fail for a valid file, with a SystemError for example.
     with contextlib.suppress(Exception):
-        for frame in _callers():
+        for frame in frames or _callers():
             file = frame.f_code.co_filename
             for block in _enclosing_blocks(file, frame.f_lineno):
                 if matches(block, frame):
@@ -60,6 +73,15 @@ def _callers() -> Iterator[FrameType]:
         if not is_of_sdk(frame):
             yield frame
         frame = frame.f_back
+
+
+def _frames_of(task: asyncio.Task[object]) -> Iterator[FrameType]:
+    """Yields the application's frames of a waiting task."""
+    coroutine: object = task.get_coro()
+    while inspect.iscoroutine(coroutine) and (frame := coroutine.cr_frame) is not None:
+        if not is_of_sdk(frame):
+            yield frame
+        coroutine = coroutine.cr_await
 
 
 @functools.lru_cache(_CACHED_PLACES_MAX)
@@ -85,6 +107,12 @@ def _ends_with_operation(block: _Block, frame: FrameType, handle: type) -> bool:
         parts = [part for item in block.items for part in ast.walk(item.context_expr)]
         names = (part.id for part in parts if isinstance(part, ast.Name))
         return any(isinstance(frame.f_locals.get(name), handle) for name in names)
+    return _ends_with_finally(block, frame)
+
+
+def _ends_with_finally(block: _Block, frame: FrameType) -> bool:
+    if isinstance(block, ast.AsyncWith):
+        return False
     cleanup = block.finalbody
     return bool(cleanup) and frame.f_lineno < cleanup[0].lineno and _awaits_operation(cleanup)
 

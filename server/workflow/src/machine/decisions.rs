@@ -23,7 +23,6 @@ enum Cancellation {
 pub(super) struct Race {
     winner: String,
     pub(super) rank: Rank,
-    pub(super) at: i64,
     pub(super) is_shielded: bool,
 }
 
@@ -51,11 +50,7 @@ impl Decisions {
     }
 
     pub(super) fn cancelling_since(&self) -> Option<i64> {
-        self.cancelled_at().filter(|_| self.is_cancelling())
-    }
-
-    pub(super) fn cancelled_at(&self) -> Option<i64> {
-        self.cancelled.as_deref().map(|(_, entry)| entry.at)
+        self.cancelled.as_deref().filter(|_| self.is_cancelling()).map(|(_, entry)| entry.at)
     }
 
     pub(super) fn has_delivered_cancellation(&self) -> bool {
@@ -69,7 +64,7 @@ impl Decisions {
 
     pub(super) fn on_race(&mut self, race: &Entry, rank: Rank, order: &mut Order) {
         let winner = race.target.clone();
-        let decision = Race { winner, rank, at: race.at, is_shielded: race.shielded };
+        let decision = Race { winner, rank, is_shielded: race.shielded };
         self.races.insert(race.name.clone(), decision);
         self.add(rank, order);
     }

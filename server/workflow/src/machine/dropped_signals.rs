@@ -85,6 +85,16 @@ pub(super) fn check_overtaken(cx: &mut Context<'_>, state: &mut RunState, histor
     warn(cx, state, "SIGNAL_OVERTAKEN", text);
 }
 
+/// Checks a run that completes. Its function cannot avoid a signal that arrives after its last wait.
+pub(super) fn check_late(cx: &mut Context<'_>, state: &mut RunState, history: &History) {
+    let Some(name) = history.signals.find_late() else { return };
+    let text = format!(
+        "the function has returned without a signal {name:?} that arrived after its last wait had ended. If every signal \
+         must be handled, use `restart` instead of returning, or let the sender wait for a reply"
+    );
+    warn(cx, state, "SIGNAL_UNREAD", text);
+}
+
 fn is_work(kind: Kind) -> bool {
     kind.has_effect() || kind == Kind::Limit
 }

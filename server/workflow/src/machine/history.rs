@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use super::{
     checkpoints::Checkpoints,
+    clean_up_sleeps::CleanUpSleeps,
     decisions::Decisions,
     errors::Errors,
     idle_point::IdlePoint,
@@ -45,6 +46,7 @@ pub(super) struct History {
     /// When an earlier execution last began an operation.
     pub(super) acted_at: i64,
     pub(super) checkpoints: Checkpoints,
+    pub(super) clean_up_sleeps: CleanUpSleeps,
     pub(super) order: Order,
     pub(super) undo: UndoStack,
     pub(super) errors: Errors,
@@ -117,6 +119,7 @@ impl History {
         if entry.event == Event::Ended {
             self.delay_ms_max = self.delay_ms_max.max(entry.delay_ms);
         }
+        self.clean_up_sleeps.on_entry(&entry);
         match entry.event {
             Event::Started => {
                 self.input = entry.value.unwrap_or_default();

@@ -3,7 +3,7 @@
 use callboard_proto::host::v1::{
     WorkflowFinish, WorkflowRequest, workflow_finish::Outcome, workflow_request::Request,
 };
-use callboard_types::{Tick, limits};
+use callboard_types::Tick;
 
 use super::{
     compensation::{self, Compensation},
@@ -165,12 +165,11 @@ fn is_clean_up(pending: &Pending, history: &History) -> bool {
     pending.shielded && pending.stop.is_none() && !pending.is_compensation() && !has_lost
 }
 
-/// Returns true for the sleep of a clean-up that ends soon after the cancellation or the lost race.
+/// Returns true for a sleep of a clean-up that may delay the end of the run.
 fn is_short_clean_up(sleep: &Pending, history: &History) -> bool {
-    let lost = || history.decisions.lost_by(&sleep.name);
-    let stopped_at = lost().map(|it| it.at).chain(history.decisions.cancelled_at()).max();
-    let deadline = stopped_at.map(|at| at.saturating_add_unsigned(limits::CLEAN_UP_SLEEP_MAX_MS));
-    is_clean_up(sleep, history) && lost().all(|it| !it.is_shielded) && sleep.due_at <= deadline
+    is_clean_up(sleep, history)
+        && history.decisions.lost_by(&sleep.name).all(|it| !it.is_shielded)
+        && history.clean_up_sleeps.has_room_for(sleep)
 }
 
 /// Returns true for a call or a child that a race has stopped.
