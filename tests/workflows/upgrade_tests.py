@@ -63,7 +63,9 @@ def test_the_unfinished_runs_of_7e54996e_continue(own, tmp_path):
     saga = own.run("saga")
     assert (saga.failure(), saga.names(), saga.undone()) == ("NO", ["a"], [("a", 1)])
     assert saga.events("undo")[0]["step_key"] == saga.events()[0]["key"]
-    assert not any(own.run(key).state().get("warnings") for key in PROGRAMS)
+    assert [key for key in PROGRAMS if own.run(key).state().get("warnings")] == ["refused"]
+    [warning] = own.run("refused").state()["warnings"]
+    assert warning["message"].startswith('the step "a" has not run')
     assert own.node.state("Script:runStatus?id=saga")["rows"][0]["status"] == "failed"
 
 
