@@ -110,7 +110,9 @@ defmodule Callboard.BranchCancelTest do
 
       test "a cancelled branch cleans up once, and begins nothing else", %{kit: kit} do
         for wait <- ~w(signal race branch rescue) do
-          assert outcome(cancel(kit, "awaited " <> wait)) == {"BRANCH_CANCELLED", []}
+          assert {"BRANCH_CANCELLED", warnings} = outcome(cancel(kit, "awaited " <> wait))
+          expected = if wait == "rescue", do: ["STEP_NOT_AWAITED"], else: []
+          assert Enum.map(warnings, &elem(&1, 0)) == expected
           assert_received :unlocked
           refute_received _other
         end

@@ -41,7 +41,7 @@ defmodule Callboard.BranchTest do
     end
 
     defp branches(wf, "outer"), do: lose_race(wf, fn _branch -> item(wf, :outer) end)
-    defp branches(wf, "own"), do: lose_race(wf, &item(&1, :own))
+    defp branches(wf, "own" <> _case), do: lose_race(wf, &item(&1, :own))
 
     defp branches(wf, "shared") do
       shared = Branch.async(wf, fn -> item(wf, :shared) end)
@@ -137,7 +137,8 @@ defmodule Callboard.BranchTest do
 
   test "the loser of a race causes a warning only if it uses the outer handle", %{kit: kit} do
     assert [{"OUTER_HANDLE", _message}] = warnings(kit, "outer")
-    assert warnings(kit, "own") == []
+    assert warnings(kit, "own", []) == []
+    assert [{"SIGNAL_UNREAD", _message}] = warnings(kit, "own late")
     assert warnings(kit, "shared") == []
   end
 

@@ -80,10 +80,7 @@ impl Starter {
         history: &mut History,
         host: &mut HostLink,
     ) {
-        let is_held = awaits_stopped_step(state, &state.waiting.0[at]);
-        if !is_held {
-            check_overlap(cx, state, at);
-        }
+        let is_held = holds_clean_up(cx, state, at);
         let pending = &mut state.waiting.0[at];
         let Some((request, rejection)) = self.requests.get_mut(&pending.name).map(Box::as_mut)
         else {
@@ -191,9 +188,12 @@ fn is_clean_up(pending: &Pending) -> bool {
     pending.shielded && matches!(pending.kind, Kind::Step | Kind::Call)
 }
 
-/// Warns if the operation at this position is a clean-up that has waited in vain for a stopped step.
-fn check_overlap(cx: &mut Context<'_>, state: &mut RunState, at: usize) {
+/// Returns true if the operation at this position must wait for a stopped step. Warns if it has waited in vain.
+fn holds_clean_up(cx: &mut Context<'_>, state: &mut RunState, at: usize) -> bool {
     let pending = &state.waiting.0[at];
+    if awaits_stopped_step(state, pending) {
+        return true;
+    }
     if is_clean_up(pending)
         && !pending.is_compensation()
         && let Some(step) = state.stragglers.overlapped_by_clean_up()
@@ -205,6 +205,7 @@ fn check_overlap(cx: &mut Context<'_>, state: &mut RunState, at: usize) {
         );
         warn(cx, state, "STEP_NOT_AWAITED", text);
     }
+    false
 }
 
 /// Returns true if an operation can end without a host. A new owner must then know of the running steps, or that operation

@@ -1,7 +1,7 @@
 //! The attempts that may still be running, although their operations have moved on: a body has ignored its stop, or its
 //! host has gone silent. They are stored as JSON in the run's state, and fields may only be added.
 //!
-//! While the node waits for a straggler, it keeps its permit, and delays its step's next attempt, compensations and clean-ups.
+//! While the node waits for a straggler, it keeps its permit, and delays its next attempt, compensations and clean-ups.
 
 use callboard_proto::host::v1::StepUpdate;
 use callboard_types::limits;
