@@ -111,14 +111,14 @@ async def a_cancelled_task_group_finishes_a_cleanup_that_sleeps(server: str) -> 
             await wf.shielded().step("release", released.append, seconds)
 
     @workflow
-    async def grouped(wf: Workflow, _: None) -> None:
+    async def draining_group(wf: Workflow, _: None) -> None:
         async with asyncio.TaskGroup() as group:
             group.create_task(hold(wf.scope("a"), 0.1))
             group.create_task(hold(wf.scope("b"), 2))
 
     released: list[float] = []
-    async with served(server, grouped) as client:
-        run = grouped.ref(client, "r")
+    async with served(server, draining_group) as client:
+        run = draining_group.ref(client, "r")
         await run.start()
         await until(run.status, lambda status: len(status["waiting"]) == 2)
         await run.cancel()
