@@ -330,9 +330,9 @@ def test_a_finished_child_withholds_its_result_from_a_repeated_request(app, key)
 
 def test_the_holder_is_warned_if_its_permit_stops_waiting_in_a_child(app, key):
     endless = child("inner", catch(signal("never")), shielded(signal("late")), id=f"{key}-inner")
-    work = child("c", race("r", work=[endless], stop=[signal("stop")]), id=key)
+    work = child("c", race("r", slow=[endless], stop=[signal("stop")]), id=key)
     run = app.start(limit("slot", key, concurrency=1), work).waits("c")
-    app.run(key).waits("r/work/inner")
+    app.run(key).waits("r/slow/inner")
     app.run(f"{key}-inner").waits("never")
     app.run(key).signal("stop")
     app.run(key).result()
