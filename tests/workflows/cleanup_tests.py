@@ -1,13 +1,16 @@
 """The order of clean-ups and stopped steps, and the warnings for work that a run leaves out."""
 
 import json
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from processes import eventually
 from programs import (
     DAY,
     THROW,
     catch,
+    child,
     fail,
     first,
     op,
@@ -19,6 +22,7 @@ from programs import (
     step,
     version,
 )
+from script_app import Run
 
 
 def effects(run):
@@ -109,6 +113,34 @@ def test_a_signal_after_the_last_wait_is_reported(app, key, is_awaited):
     run.signal("request" if is_awaited else "other")
     app.release(key)
     assert warnings(run, "completed") == ["SIGNAL_UNREAD"] * is_awaited
+
+
+@pytest.mark.parametrize("timeout_ms", [0, 20])
+def test_a_function_that_returns_for_lack_of_signals_leaves_none_unread(app, timeout_ms):
+    def send_until_refused(run):
+        while (reply := app.node.post(f"{run.actor}/signal.late"))[0] < 300:
+            pass
+        assert "RUN_FINISHED" in str(reply[1])
+
+    for _ in range(30):
+        run = app.start(signal("go"), signal("request", timeout_ms=timeout_ms)).waits("go")
+        with ThreadPoolExecutor() as senders:
+            sending = senders.submit(send_until_refused, run)
+            run.signal("go")
+            sending.result()
+        last = run.journal()[-1]
+        assert (last["event"], last["name"]) == ("ended", "request")
+
+
+def test_a_parent_learns_that_the_clean_up_of_its_child_has_failed(app, key):
+    work = child("c", catch(signal("never")), shielded(step("unlock", fail="NO")), id=key + "-c")
+    run = app.start(work).waits("c")
+    Run(app, key + "-c").waits("never")
+    run.call("cancel")
+    run.reaches("cancelled")
+    [warning] = eventually(lambda: run.state().get("warnings"))
+    assert warning["reason"] == "CLEAN_UP_FAILED"
+    assert f"in the child Script/{key}-c" in warning["message"]
 
 
 def test_only_viewers_see_the_exception_of_a_clean_up(app):

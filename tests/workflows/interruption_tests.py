@@ -227,6 +227,18 @@ def test_a_failure_does_not_drop_the_clean_up_of_a_sibling_silently(app):
     assert app.language in ("rust", "elixir") or run.names() or warnings == ["STEP_NOT_AWAITED"]
 
 
+@pytest.mark.parametrize("has_clean_up", [True, False])
+def test_a_return_does_not_drop_the_clean_up_of_a_branch_silently(app, has_clean_up):
+    never = signal("never")
+    branch = [catch(never), shielded(step("unlock"))] if has_clean_up else [never, step("next")]
+    run = app.start(catch(parallel(branch, [signal("go"), fail("NO")])))
+    run.waits("never").signal("go")
+    warnings = [it["reason"] for it in run.reaches("completed").get("warnings", [])]
+    # Rust drops the branch.
+    is_lost = has_clean_up and app.language != "rust" and not run.names()
+    assert warnings == ["STEP_NOT_AWAITED"] * is_lost
+
+
 def slow_to_cancel():
     return child("a", catch(sleep("z", DAY)), shielded(sleep("never", DAY)))
 

@@ -50,6 +50,8 @@ pub struct HostInfo {
     pub strict_limit: bool,
     /// True if the host can skip a turn whose predecessor has failed.
     pub conditional_turns: bool,
+    /// True if the host's protocol version is older than 1.5.
+    pub before_version_15: bool,
 }
 
 impl HostInfo {

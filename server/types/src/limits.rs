@@ -474,7 +474,7 @@ pub const STEP_OVERRUN_WAIT_MIN_MS: u64 = 60_000;
 pub const UNDO_WAIT_MAX_MS: u64 = 30_000;
 /// How long an undo waits for a permit of a concurrency, and a returned permit for a stopped child, in milliseconds.
 pub const CLEAN_UP_PERMIT_WAIT_MAX_MS: u64 = 300_000;
-/// How long after a cancellation or a lost race the sleeps of a clean-up delay the end of a run, in milliseconds.
+/// The total time for which the sleeps of clean-ups delay the end of a run, in milliseconds.
 pub const CLEAN_UP_SLEEP_MAX_MS: u64 = 60_000;
 /// The maximum size of a step's checkpoint, in bytes.
 pub const CHECKPOINT_BYTES_MAX: usize = 16 * 1_024;

@@ -66,6 +66,8 @@ pub struct Context<'a> {
     pub builds: &'a [u32],
     /// The same for the execution's host, or 0 if it has reported neither.
     pub build: u32,
+    /// True if the execution's host has an SDK or a proxy of release 0.2.0.
+    pub has_old_host: bool,
     /// True if a proxy relays the requests of the execution's host, which can change their order.
     pub is_proxied: bool,
     /// True if the execution's host has few free credits.
@@ -103,6 +105,8 @@ pub struct Changes {
     pub counts: Vec<Count>,
     /// The new warnings, for the node's log.
     pub warnings: Vec<String>,
+    /// Whether the last outcome in `log` is that of a timer, if it has an outcome.
+    pub(crate) ends_with_timer: Option<bool>,
     /// Entries that have not been encoded into `log` yet.
     pub(crate) entries: Vec<Entry>,
 }

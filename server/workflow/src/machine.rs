@@ -35,6 +35,7 @@ mod lag;
 mod last_request;
 mod late_outcomes;
 mod late_reports;
+mod left_branches;
 mod lifecycle;
 pub(crate) mod limiter;
 mod loser_permits;
@@ -56,6 +57,7 @@ pub(crate) mod returned_permits;
 mod routing;
 mod sending;
 mod setbacks;
+mod signal_pause;
 mod signals;
 mod starter;
 pub(crate) mod stragglers;
@@ -85,7 +87,7 @@ pub use self::{
 };
 use self::{
     ending::End, execution::Execution, history::History, idle_point::IdlePoint, setbacks::Setbacks,
-    updates::Updates,
+    signal_pause::SignalPause, updates::Updates,
 };
 use crate::{
     context::{Context, Count, Now},
@@ -117,6 +119,7 @@ pub struct Run {
     /// The entries that were appended since the caller began to read the journal.
     unread_entries: Option<Vec<Entry>>,
     setbacks: Setbacks,
+    signal_pause: SignalPause,
     updates: Updates,
     /// True if no host has received the function. The state cannot show this, because a step's start is not always stored.
     has_not_begun: bool,
@@ -147,6 +150,7 @@ impl Run {
             execution: None,
             unread_entries: None,
             setbacks: Setbacks::default(),
+            signal_pause: SignalPause::default(),
             updates: Updates::default(),
             has_not_begun: false,
             build: 0,
@@ -198,6 +202,18 @@ impl Run {
     /// Handles a further start, which another run has sent without waiting for a reply.
     pub fn on_told_to_start(&self, cx: &mut Context<'_>, sender: &Address, input: &Value) {
         receiving::warn_of_ignored_start(cx, &self.state, sender, input);
+    }
+
+    /// Ends the waits that are due. Call it before [`pauses_signals_until`](Self::pauses_signals_until).
+    pub fn end_due_waits(&mut self, cx: &mut Context<'_>) {
+        self.updates.flush(cx, &mut self.state, self.execution.as_deref_mut());
+        lifecycle::end_due_waits(cx, &mut self.state);
+    }
+
+    /// Returns the time until which a new signal must wait, because the function may be about to return.
+    #[must_use]
+    pub fn pauses_signals_until(&self, now: Tick) -> Option<Tick> {
+        self.signal_pause.until(now)
     }
 
     /// Stores a signal from the principal `by`.
@@ -429,8 +445,7 @@ impl Run {
     /// Handles a request of the execution.
     pub fn on_request(&mut self, cx: &mut Context<'_>, asked: Asked) {
         if matches!(asked.request.request, Some(Request::Report(_))) {
-            self.updates.flush(cx, &mut self.state, self.execution.as_deref_mut());
-            lifecycle::end_due_waits(cx, &mut self.state);
+            self.end_due_waits(cx);
         }
         if let Some(execution) = &mut self.execution {
             execution.on_request(cx, &mut self.state, asked);
@@ -467,6 +482,12 @@ impl Run {
 
     /// Completes the handling of an input. Call it after each of the other methods that take a mutable context.
     pub fn advance(&mut self, cx: &mut Context<'_>) {
+        self.advance_execution(cx);
+        let is_parked = self.is_parked();
+        self.signal_pause.update(cx, &self.state, is_parked);
+    }
+
+    fn advance_execution(&mut self, cx: &mut Context<'_>) {
         self.setbacks.delayed_until.take_if(|until| *until <= cx.now.tick);
         self.updates.apply_due(cx, &mut self.state, self.execution.as_deref_mut());
         while let Some(execution) = &mut self.execution {

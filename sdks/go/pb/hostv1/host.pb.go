@@ -697,7 +697,7 @@ type Hello struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The protocol's major version, 1. A node refuses a major version that it does not speak.
 	ProtocolMajor uint32 `protobuf:"varint,1,opt,name=protocol_major,json=protocolMajor,proto3" json:"protocol_major,omitempty"`
-	// The host's minor version, which is informational. Unknown fields and frames of later minor versions are ignored.
+	// The host's minor version. Unknown fields and frames of later minor versions are ignored.
 	ProtocolMinor uint32 `protobuf:"varint,2,opt,name=protocol_minor,json=protocolMinor,proto3" json:"protocol_minor,omitempty"`
 	// The SDK, for example "callboard-python".
 	SdkName string `protobuf:"bytes,3,opt,name=sdk_name,json=sdkName,proto3" json:"sdk_name,omitempty"`

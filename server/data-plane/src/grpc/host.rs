@@ -327,6 +327,7 @@ fn host_info(hello: &Hello, remote: Option<SocketAddr>, filter: &TypeFilter) -> 
             .unwrap_or(0),
         strict_limit: filter.is_dedicated(),
         conditional_turns: hello.conditional_turns,
+        before_version_15: hello.protocol_minor < 5,
         instance_id: short(&hello.instance_id),
         name: hello
             .labels

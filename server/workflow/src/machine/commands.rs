@@ -3,12 +3,13 @@
 use callboard_proto::host::v1::{WorkflowRequest, workflow_request::Request};
 
 use super::{
-    asked::Asked, conditional_notices, custom_status::CustomStatus, foreign, history::History,
-    lifecycle, tentative::Tentative,
+    asked::Asked, conditional_notices, custom_status::CustomStatus, deferred::Deferred, foreign,
+    history::History, host::HostLink, lifecycle, tentative::Tentative,
 };
 use crate::{
     context::Context,
     journal::Kind,
+    pending::Stop,
     state::{Blocked, RunState},
     value::Value,
 };
@@ -55,4 +56,19 @@ pub(super) fn apply(
         _ => {}
     }
     Ok(())
+}
+
+pub(super) fn abandon(
+    cx: &mut Context<'_>,
+    state: &RunState,
+    history: &History,
+    request: &WorkflowRequest,
+    (deferred, tentative, host): (&mut Deferred, &mut Tentative, &mut HostLink),
+) {
+    if let Some(unbegun) = deferred.abandon(&request.name, tentative) {
+        host.refuse(cx, &unbegun.request, Stop::Abandoned);
+        tentative.abandon_unbegun(&unbegun.request, cx.now.tick);
+    }
+    tentative.abandon(&request.name, state, history, cx.now.tick);
+    host.respond(cx, request.index, None);
 }

@@ -85,12 +85,12 @@ pub(super) fn check_overtaken(cx: &mut Context<'_>, state: &mut RunState, histor
     warn(cx, state, "SIGNAL_OVERTAKEN", text);
 }
 
-/// Checks a run that completes. Its function cannot avoid a signal that arrives after its last wait.
+/// Checks a run that completes. [`signal_pause`](super::signal_pause) covers only a prompt return after the last wait.
 pub(super) fn check_late(cx: &mut Context<'_>, state: &mut RunState, history: &History) {
     let Some(name) = history.signals.find_late() else { return };
     let text = format!(
         "the function has returned without a signal {name:?} that arrived after its last wait had ended. If every signal \
-         must be handled, use `restart` instead of returning, or let the sender wait for a reply"
+         must be handled, return directly after a wait that finds none, or use `restart`"
     );
     warn(cx, state, "SIGNAL_UNREAD", text);
 }

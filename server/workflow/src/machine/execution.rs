@@ -2,9 +2,7 @@
 //!
 //! A new operation begins only after the code has requested every stored one. A renamed step would run twice otherwise.
 
-use callboard_proto::host::v1::{
-    WorkflowFinish, workflow_finish, workflow_request::Request, workflow_response::Response,
-};
+use callboard_proto::host::v1::{WorkflowFinish, workflow_finish, workflow_request::Request};
 use callboard_types::Tick;
 
 use super::{
@@ -21,6 +19,7 @@ use super::{
     host::HostLink,
     idle::{self, Divergence},
     last_request::{LastRequest, check_refused},
+    left_branches::LeftBranches,
     lifecycle, loser_permits, matching, own_permits,
     permits::{self, ExpectedReleases, HoldAndWait},
     reports,
@@ -43,8 +42,6 @@ use crate::{
 
 /// The longest interval between two checks of an execution, in milliseconds.
 const POLL_MS: u64 = 250;
-/// A node that always replays does so after one more outcome for each this many operations, which bounds the total cost.
-const OPERATIONS_PER_UNREPLAYED: u32 = 50;
 
 #[derive(Debug, Default)]
 pub(super) struct Execution {
@@ -64,6 +61,7 @@ pub(super) struct Execution {
     tentative: Tentative,
     compensation: Compensation,
     last_request: Option<LastRequest>,
+    left_branches: LeftBranches,
     kept_request: KeptRequest,
     divergence: Divergence,
     hold_and_wait: HoldAndWait,
@@ -118,6 +116,7 @@ impl Execution {
     pub(super) fn is_eager(&self, cx: &Context<'_>, state: &RunState) -> bool {
         self.may_start(cx, state)
             && self.history.accepts_any_name()
+            && !self.left_branches.are_stopped()
             && self.tentative.is_empty()
             && !self.delivery.catch_up.is_active()
             && self.starter.unclaimed.is_empty()
@@ -163,6 +162,9 @@ impl Execution {
             return self.host.on_idle(number, asked.request.foreign_wait, cx.now.tick);
         }
         self.host.on_activity(cx.now.tick);
+        if self.left_branches.on_request(cx, state, &mut self.host, &asked.request) {
+            return;
+        }
         self.expected_releases.on_request(&asked.request, state, &self.history);
         self.delivery.limits.on_request(cx, state, &self.history, &asked.request);
         let attempts = &mut self.starter.attempts;
@@ -173,12 +175,8 @@ impl Execution {
                 attempts.report(cx, &mut self.host, state, name, report);
             }
             Some(Request::Abandon(_)) => {
-                if let Some(deferred) = self.deferred.abandon(name, &self.tentative) {
-                    self.host.refuse(cx, &deferred.request, Stop::Abandoned);
-                    self.tentative.abandon_unbegun(&deferred.request, cx.now.tick);
-                }
-                self.tentative.abandon(name, state, &self.history, cx.now.tick);
-                self.host.respond(cx, index, None);
+                let parts = (&mut self.deferred, &mut self.tentative, &mut self.host);
+                commands::abandon(cx, state, &self.history, &asked.request, parts);
             }
             Some(Request::Release(_)) if self.deferred.release_unbegun_limit(name) => {
                 self.host.respond(cx, index, None);
@@ -385,10 +383,13 @@ impl Execution {
         {
             self.block(blocked);
         }
-        while self.advance_once(cx, state)
+        while !self.left_branches.are_stopped() && self.advance_once(cx, state)
             || !self.is_dry_run && self.starter.attempts.check_detached(cx, state)
         {
             self.sync(cx, state);
+        }
+        if self.left_branches.are_reacting(cx, &mut self.host) {
+            return None;
         }
         let delays_result = self.last_request.is_some() && !state.cancelled;
         if !self.starter.attempts.enforce(cx, &mut self.host, state, delays_result) {
@@ -478,7 +479,7 @@ impl Execution {
             && (!has_rival || self.host.await_reaction(cx))
         {
             let (request, winner) = self.deferred.take_winner(at);
-            self.host.wake(cx, request.index, Some(Response::Winner(winner.clone())));
+            self.host.answer_race(cx, request.index, &winner);
             self.tentative.add_winner(request, winner, self.history.position(), cx.now.tick);
         } else if has_continued && self.confirm(cx, state) {
             self.has_progressed = true;
@@ -492,8 +493,8 @@ impl Execution {
             !last.awaits_clean_up(cx, state, (&self.history, &mut self.host, &self.delivery.pacing))
         }) {
             self.on_settled(cx, state);
-            self.end =
-                last.apply(cx, state, (&self.history, &mut self.host, &mut self.compensation));
+            let next = (&mut self.compensation, &mut self.left_branches);
+            self.end = last.apply(cx, state, (&mut self.history, &mut self.host), next);
         } else if let Some(at) = self.starter.next(state) {
             self.starter.start(cx, (state, at), &mut self.history, &mut self.host);
             // Each try of a blocked run can request its permits again.
@@ -530,11 +531,8 @@ impl Execution {
     fn check_idle(&mut self, cx: &mut Context<'_>, state: &mut RunState) -> Option<End> {
         let silent_ms = self.host.silent_ms(cx.now.tick);
         let has_detached = self.starter.attempts.has_detached();
-        let is_replay_due = cx.always_replays
-            && self.new_outcomes > state.operations / OPERATIONS_PER_UNREPLAYED
-            && self.tentative.is_empty()
-            && !has_detached;
-        if cx.is_draining || is_replay_due {
+        let may_replay = self.tentative.is_empty() && !has_detached;
+        if cx.is_draining || may_replay && idle::is_replay_due(cx, state, self.new_outcomes) {
             return Some(End::Yielded);
         }
         let is_waiting = self.is_waiting();

@@ -178,6 +178,11 @@ impl HostLink {
         self.respond(cx, index, response);
     }
 
+    /// Sends the winner of a race before that decision has an entry.
+    pub(super) fn answer_race(&mut self, cx: &mut Context<'_>, index: u32, winner: &str) {
+        self.wake(cx, index, Some(Response::Winner(winner.to_owned())));
+    }
+
     /// Fails an operation that has no entry.
     pub(super) fn refuse(&mut self, cx: &mut Context<'_>, request: &WorkflowRequest, stop: Stop) {
         let error = stop.error_of(&request.name).to_proto();

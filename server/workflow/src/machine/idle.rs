@@ -20,6 +20,8 @@ use crate::{
 
 /// How long an idle function may leave a stored operation unrequested, in milliseconds.
 const STALL_MS: u64 = 500;
+/// A node that always replays does so after one more outcome for each this many operations, which bounds the total cost.
+const OPERATIONS_PER_UNREPLAYED: u32 = 50;
 /// The same if the function has threads that its SDK cannot see.
 const THREAD_STALL_MS: u64 = 15_000;
 
@@ -99,4 +101,9 @@ pub(super) fn may_block_again(state: &RunState) -> bool {
     let blocked = state.blocked.as_ref();
     blocked.is_some_and(|it| it.exception.is_some() || it.reason == foreign::FOREIGN_WAIT)
         || own_permits::deadlock(state).is_some()
+}
+
+/// Returns true if the node always replays, and enough operations have ended during the execution.
+pub(super) fn is_replay_due(cx: &Context<'_>, state: &RunState, new_outcomes: u32) -> bool {
+    cx.always_replays && new_outcomes > state.operations / OPERATIONS_PER_UNREPLAYED
 }

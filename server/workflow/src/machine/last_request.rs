@@ -12,6 +12,7 @@ use super::{
     ending::End,
     history::History,
     host::HostLink,
+    left_branches::LeftBranches,
     lifecycle, lost_clean_ups,
     operations::Outcome as OperationOutcome,
     pacing::Pacing,
@@ -114,7 +115,8 @@ impl LastRequest {
         self,
         cx: &mut Context<'_>,
         state: &mut RunState,
-        (history, host, compensation): (&History, &mut HostLink, &mut Compensation),
+        (history, host): (&mut History, &mut HostLink),
+        (compensation, left): (&mut Compensation, &mut LeftBranches),
     ) -> Option<End> {
         lost_clean_ups::check_end(cx, state, &self.request);
         if !self.is_failure(state) {
@@ -143,7 +145,7 @@ impl LastRequest {
             _ if state.error.is_some() => None,
             _ => {
                 dropped_signals::check_overtaken(cx, state, history);
-                host.respond(cx, index, None);
+                left.on_return(cx, state, (history, host), index);
                 return None;
             }
         };

@@ -5,7 +5,7 @@ use callboard_types::{CallError, ErrorKind, limits};
 use super::{
     errors::has_effect, lag, operations::Outcome, permits, queued_children::CHILD_NEEDS_PERMIT,
     request::check_signal_name, retry, returned_permits::ReturnedPermit, setbacks::has_deployed,
-    signals::count_unread,
+    signal_pause, signals::count_unread,
 };
 use crate::{
     context::{Context, Count},
@@ -54,6 +54,7 @@ pub(super) fn append(cx: &mut Context<'_>, state: &mut RunState) -> Vec<Entry> {
         {
             repair.stopped.add(&entry.name);
         }
+        cx.changes.ends_with_timer = signal_pause::is_timer(entry).or(cx.changes.ends_with_timer);
         let encoded = encode(entry);
         state.entries += 1;
         state.bytes += encoded.len() as u64;
@@ -135,6 +136,20 @@ fn warn_parents(cx: &mut Context<'_>, state: &RunState, reason: &str, text: Stri
     for parent in &state.parents {
         cx.notify(&parent.actor, &message);
     }
+}
+
+/// Adds a warning that also concerns the parents.
+pub(super) fn warn_with_parents(
+    cx: &mut Context<'_>,
+    state: &mut RunState,
+    reason: &str,
+    text: String,
+) {
+    if state.warnings.iter().all(|it| it.reason != reason) {
+        let [_, workflow, id] = cx.actor;
+        warn_parents(cx, state, reason, format!("in the child {workflow}/{id}, {text}"));
+    }
+    warn(cx, state, reason, text);
 }
 
 /// Reports work that may overlap the next holder of a permit, also to the parents under whose permit the run began.

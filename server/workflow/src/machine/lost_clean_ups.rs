@@ -7,7 +7,12 @@ use callboard_proto::host::v1::{
 };
 use callboard_types::ErrorKind;
 
-use super::{errors::has_effect, history::History, lifecycle::warn, request::identify};
+use super::{
+    errors::has_effect,
+    history::History,
+    lifecycle::{warn, warn_with_parents},
+    request::identify,
+};
 use crate::{context::Context, journal::Entry, state::RunState, value::Failure};
 
 /// Its messages omit the text of an exception, because end users can read warnings.
@@ -29,8 +34,7 @@ pub(super) struct LostCleanUps(BTreeMap<String, StoppedScope>);
 
 impl LostCleanUps {
     pub(super) fn on_woken(&mut self, history: &History, outcome: &Entry) {
-        let prefix = history.decisions.stopped_scope(&outcome.name, &history.order);
-        let Some(prefix) = prefix.filter(|_| !outcome.shielded) else { return };
+        let Some(prefix) = stopped_scope(history, &outcome.name, outcome.shielded) else { return };
         let scope = self.0.entry(prefix).or_default();
         let reason = outcome.error.as_ref().map(|it| it.reason.as_str());
         if outcome.abandoned || reason == Some(ErrorKind::RunCancelled.reason()) {
@@ -48,8 +52,7 @@ impl LostCleanUps {
         request: &WorkflowRequest,
     ) {
         let name = &request.name;
-        let prefix = history.decisions.stopped_scope(name, &history.order);
-        let Some(prefix) = prefix.filter(|_| !request.shielded) else { return };
+        let Some(prefix) = stopped_scope(history, name, request.shielded) else { return };
         let Some(scope) = self.0.get_mut(&prefix) else { return };
         if scope.unaware > 0 {
             scope.unaware -= 1;
@@ -70,6 +73,10 @@ impl LostCleanUps {
     }
 }
 
+fn stopped_scope(history: &History, name: &str, is_shielded: bool) -> Option<String> {
+    if is_shielded { None } else { history.decisions.stopped_scope(name, &history.order) }
+}
+
 /// Warns if the outcome is the error of a cancelled run's shielded operation.
 pub(super) fn check_outcome(
     cx: &mut Context<'_>,
@@ -87,7 +94,7 @@ pub(super) fn check_outcome(
             "the clean-up {:?} has failed with {} after the run's cancellation. The timeline has its error",
             outcome.name, error.reason
         );
-        warn(cx, state, CLEAN_UP_FAILED, text);
+        warn_with_parents(cx, state, CLEAN_UP_FAILED, text);
     }
 }
 
@@ -102,7 +109,7 @@ pub(super) fn check_end(cx: &mut Context<'_>, state: &mut RunState, request: &Wo
         **error = Failure::clone(error).with_trace(trace);
         let text = "the function has raised an exception after the run's cancellation, so the rest of its clean-up has not \
                     run. The stack trace of the run's error shows it";
-        warn(cx, state, CLEAN_UP_FAILED, text.into());
+        warn_with_parents(cx, state, CLEAN_UP_FAILED, text.into());
     }
 }
 
@@ -110,5 +117,5 @@ pub(super) fn check_end(cx: &mut Context<'_>, state: &mut RunState, request: &Wo
 pub(super) fn warn_of_blocked(cx: &mut Context<'_>, state: &mut RunState) {
     let text = "the run was cancelled while it was blocked, so no `finally` block or other clean-up of its function has run. \
                 Check its effects. To let a run clean up, deploy a fix before you cancel it";
-    warn(cx, state, CLEAN_UP_FAILED, text.into());
+    warn_with_parents(cx, state, CLEAN_UP_FAILED, text.into());
 }

@@ -7,6 +7,7 @@ mod fixture;
 mod formats;
 mod lag;
 mod late_reports;
+mod left_branches;
 mod limiter;
 mod limits;
 mod patches;

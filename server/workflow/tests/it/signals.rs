@@ -1,6 +1,6 @@
 //! Signals that a function leaves unread.
 
-use callboard_proto::host::v1::workflow_request::Request;
+use callboard_proto::host::v1::{SignalOperation, workflow_request::Request};
 
 use crate::fixture::{Fixture, signal, step};
 
@@ -46,4 +46,34 @@ fn the_signal_of_a_winner_in_a_scope_is_not_taken_for_that_of_the_loser() {
     flow.request("ship", step());
     assert!(flow.entries().iter().any(|it| it.name == "order/r"));
     assert_eq!(flow.warnings(), [""; 0]);
+}
+
+fn pauses_signals(flow: &mut Fixture) -> bool {
+    let mut is_paused = false;
+    flow.apply(|run, cx| is_paused = run.pauses_signals_until(cx.now.tick).is_some());
+    is_paused
+}
+
+fn after_empty_poll() -> Fixture {
+    let mut flow = Fixture::start();
+    let poll = SignalOperation { signal: "item".into(), timeout_ms: Some(0), ..Default::default() };
+    flow.request("poll", Request::Signal(poll));
+    assert!(pauses_signals(&mut flow));
+    flow
+}
+
+#[test]
+fn signals_pause_only_until_the_next_operation() {
+    for next in [step(), signal("item")] {
+        let mut flow = after_empty_poll();
+        flow.request("next", next);
+        assert!(!pauses_signals(&mut flow));
+    }
+}
+
+#[test]
+fn signals_do_not_wait_for_a_frozen_host() {
+    let mut flow = after_empty_poll();
+    flow.wait(1_000);
+    assert!(!pauses_signals(&mut flow));
 }

@@ -2,7 +2,10 @@
 //! a stored outcome, or queued.
 
 use callboard_statestore::ActorRecord;
-use callboard_types::{CallError, Durability, ErrorKind, Kind, Millis, Tick, TypeDefinition};
+use callboard_types::{
+    CallError, Durability, ErrorKind, Kind, Millis, Tick, TypeDefinition,
+    workflows::UNLISTED_ACTIONS,
+};
 
 use super::{
     Activation, Effect, Env, Extension, Phase, QueuedCall, Work, accepted, delivery_checks,
@@ -450,7 +453,8 @@ pub(super) fn unknown_action(definition: &TypeDefinition, action: &str) -> CallE
     // Leave out internal actions, because end users can see this error.
     let public =
         definition.actions.keys().filter(|it| !definition.annotations.internal.contains(*it));
-    let names: Vec<&str> = public.map(String::as_str).take(20).collect();
+    let unlisted = UNLISTED_ACTIONS.into_iter().filter(|_| definition.is_workflow());
+    let names: Vec<&str> = public.map(String::as_str).chain(unlisted).take(20).collect();
     CallError::new(
         ErrorKind::UnknownAction,
         format!(

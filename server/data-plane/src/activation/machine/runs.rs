@@ -6,9 +6,9 @@
 use callboard_transport::status;
 use callboard_types::{
     ActorId, CallError, ErrorKind, Millis,
-    workflows::{EXECUTE, RUN, START},
+    workflows::{EXECUTE, RUN, SIGNAL_PREFIX, SIGNAL_WITH_START, START},
 };
-use callboard_workflow::{Address, Changes, Context, Message, Now};
+use callboard_workflow::{Address, Changes, Context, Message, Now, Run};
 
 use super::{
     Activation, Effect, Env, Phase, QueuedCall, Work, executions::is_execution, outputs::next_item,
@@ -64,6 +64,7 @@ pub(super) fn context<'a>(env: Env<'a>, actor: &WorkflowActor) -> Context<'a> {
         signals: &env.settings.signals,
         builds: &env.settings.builds,
         build: host.map_or(0, |host| host.info.build),
+        has_old_host: host.is_some_and(|host| host.info.before_version_15),
         is_proxied: host.is_some_and(|host| host.info.is_proxy()),
         is_crowded: host.is_some_and(|host| host.in_flight() * 4 >= host.credits() * 3),
         has_other_hosts: env.other_hosts,
@@ -117,10 +118,17 @@ impl Activation {
 
     /// Runs the calls in the mailbox, replies to the callers that wait for the run, and prepares its next execution.
     pub(super) fn settle_workflow(&mut self, env: Env<'_>, fx: &mut Vec<Effect>) {
+        let pauses_signals = self.pauses_signals(env, fx);
         while self.phase == Phase::Active
             && let Some(busy) = self.busy.as_mut()
             && let Some(at) = busy.mailbox.iter().position(|item| !is_execution(item))
         {
+            if pauses_signals && is_signal(&busy.mailbox[at]) {
+                // Only the call at the front is sent to a host.
+                let execution = busy.mailbox.iter().position(is_execution).unwrap_or(0);
+                busy.mailbox.make_contiguous()[..=execution].rotate_right(1);
+                break;
+            }
             busy.mailbox.rotate_left(at);
             let has_run = match busy.mailbox[0].work {
                 _ if busy.mailbox[0].checking => false,
@@ -160,6 +168,22 @@ impl Activation {
         };
         let waits = busy.waits.extract_if(.., |wait| wait.call.action != OUTCOME_ACTION);
         fx.extend(waits.map(|it| Effect::Reply { to: it.call.reply_to, outcome: outcome.clone() }));
+    }
+
+    /// Returns true if the mailbox has a signal that must wait until the function has reacted to a timer.
+    fn pauses_signals(&mut self, env: Env<'_>, fx: &mut Vec<Effect>) -> bool {
+        let has_signal = self.busy.as_ref().is_some_and(|busy| busy.mailbox.iter().any(is_signal));
+        if !has_signal || !env.hosted || env.quiet {
+            return false;
+        }
+        let due = self.workflow_run().and_then(Run::next_due);
+        if due.is_some_and(|due| Millis(due) <= env.advanced_wall()) {
+            self.step_workflow(env, fx, |actor, cx| {
+                actor.run_mut().into_iter().for_each(|run| run.end_due_waits(cx));
+            });
+        }
+        let until = self.workflow_run().and_then(|run| run.pauses_signals_until(env.now));
+        until.inspect(|until| self.arm(*until, fx)).is_some()
     }
 
     /// Runs the operator's command at the front of the mailbox. Returns false if it has to wait.
@@ -336,6 +360,10 @@ impl Activation {
         });
         self.outcomes.timers.apply(vec![(TIMER.into(), timer)], env.advanced_wall());
     }
+}
+
+fn is_signal(item: &QueuedCall) -> bool {
+    item.call.action.starts_with(SIGNAL_PREFIX) || item.call.action == SIGNAL_WITH_START
 }
 
 /// Forwards a call to the action `start` of another run.

@@ -198,7 +198,7 @@ export type Hello = Message<"callboard.host.v1.Hello"> & {
   /** The protocol's major version, 1. A node refuses a major version that it does not speak. */
   protocolMajor: number;
 
-  /** The host's minor version, which is informational. Unknown fields and frames of later minor versions are ignored. */
+  /** The host's minor version. Unknown fields and frames of later minor versions are ignored. */
   protocolMinor: number;
 
   /** The SDK, for example "callboard-python". */

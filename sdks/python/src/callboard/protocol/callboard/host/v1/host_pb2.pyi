@@ -248,7 +248,7 @@ class Hello(_message.Message):
     protocol_major: _builtins.int
     """The protocol's major version, 1. A node refuses a major version that it does not speak."""
     protocol_minor: _builtins.int
-    """The host's minor version, which is informational. Unknown fields and frames of later minor versions are ignored."""
+    """The host's minor version. Unknown fields and frames of later minor versions are ignored."""
     sdk_name: _builtins.str
     """The SDK, for example "callboard-python"."""
     sdk_version: _builtins.str
