@@ -107,12 +107,12 @@ def test_the_sleeps_of_a_clean_up_delay_the_end_for_a_minute_in_total(app):
     assert (warnings(run, "completed"), run.names()) == (["STEP_NOT_AWAITED"], ["r/work/a"])
 
 
-@pytest.mark.parametrize("is_awaited", [True, False])
-def test_a_signal_after_the_last_wait_is_reported(app, key, is_awaited):
+@pytest.mark.parametrize("name", ["request", "other"])
+def test_an_unread_signal_is_reported(app, key, name):
     run = app.start(signal("request", timeout_ms=0), step("last", until=key)).logs("last")
-    run.signal("request" if is_awaited else "other")
+    run.signal(name)
     app.release(key)
-    assert warnings(run, "completed") == ["SIGNAL_UNREAD"] * is_awaited
+    assert warnings(run, "completed") == ["SIGNAL_UNREAD"]
 
 
 @pytest.mark.parametrize("timeout_ms", [0, 20])

@@ -183,6 +183,33 @@ def test_a_restart_returns_a_run_to_its_assigned_version(own):
     assert run.names() == ["old", "new"]
 
 
+@pytest.mark.parametrize("weights", [[], ["v2=50"]])
+def test_a_child_runs_on_the_version_of_its_parent(own, weights):
+    own.use(EphemeralNode())
+    own.deploy("v1", "v2")
+    if weights:
+        own.cli("rollout", "set", "Script", *weights)
+    code = version(v1=[step("a", value=1)], v2=[step("a", value=2)])
+    runs = [own.start(parallel([code], [child("c", code)])) for _ in range(30)]
+    results = {(parent[0][0], kid[0][0][0]) for [[parent, kid]] in (it.result() for it in runs)}
+    assert {(1, 2), (2, 1)}.isdisjoint(results)
+    assert not weights or results == {(1, 1), (2, 2)}
+
+
+@pytest.mark.parametrize("how", ["weight", "pin"])
+def test_a_rollback_takes_a_child_from_the_version_of_its_parent(own, how):
+    own.use(EphemeralNode())
+    own.deploy("v1", "v2")
+    own.cli("rollout", "set", "Script", "v2=100")
+    code = version(v1=[step("a", value=1)], v2=[step("a", value=2)])
+    parent = own.start(child("c", signal("go"), code, id="kid")).waits("c")
+    kid = own.run("kid").suspends("go")
+    change = ["set", "Script", "v2=0"] if how == "weight" else ["pin", "Script/kid", "v1"]
+    own.cli("rollout", *change)
+    kid.signal("go")
+    assert parent.result() == [[None, [1]]]
+
+
 def test_a_rollout_assigns_runs_and_old_runs_fall_back_to_their_version(own):
     own.use(EphemeralNode())
     code = version(v1=[step("old", value=1)], v2=[step("new", value=2)])

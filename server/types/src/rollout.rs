@@ -89,6 +89,13 @@ impl Rollout {
         }
     }
 
+    /// Returns true if the weights assign any actors to this version.
+    #[must_use]
+    pub fn has_share(&self, version: &str) -> bool {
+        let has_rest = || self.weights().map(|it| it.1).sum::<u32>() < u32::from(BUCKETS);
+        self.buckets.get(version).map_or_else(has_rest, |held| !held.is_empty())
+    }
+
     /// Replaces the weights. Actors move away from a version only if its weight falls.
     ///
     /// # Errors

@@ -133,9 +133,8 @@ impl Run {
         let delay_ms = start.metadata.remove(sending::DELAY_ENTRY);
         let delay_ms = delay_ms.and_then(|it| it.parse::<u32>().ok()).unwrap_or(0);
         let mut run = Self::load(new_state(cx, &start.input, &start.seed));
-        let is_under_permit = start.metadata.remove(sending::PERMIT_ENTRY).is_some();
-        run.state.is_under_permit = is_under_permit && start.parent.is_some();
         run.state.parents.extend(start.parent);
+        sending::inherit(&mut run.state, &mut start.metadata);
         run.begin_journal(cx, start.input, start.metadata, delay_ms.into());
         run.has_not_begun = true;
         run.advance(cx);
@@ -529,7 +528,7 @@ impl Run {
             End::Returned(value) => {
                 state.result = Some(value);
                 lifecycle::check_awaited(cx, state, &[Kind::Step, Kind::Child]);
-                dropped_signals::check_late(cx, state, &history.unwrap_or_default());
+                dropped_signals::check_completed(cx, state);
                 return lifecycle::finish(cx, state, Status::Completed);
             }
             End::Failed if state.cancelled => {

@@ -186,6 +186,9 @@ pub struct RunState {
     /// The build of the code that has written the input with a restart, or has first read it. It is 0 if that is unknown.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) input_build: u32,
+    /// The build of the parent that has written the input, or 0. The run prefers hosts with that build until it restarts.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub parent_build: u32,
     /// What a retry of the failed run would do. Format 1 lacks it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) repair: Option<Box<Repair>>,

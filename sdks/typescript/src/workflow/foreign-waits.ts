@@ -45,6 +45,7 @@ export function watchForeignWaits(workflow: Code): void {
   for (const name of ["instant", "zonedDateTimeISO", "plainDateTimeISO", "plainDateISO", "plainTimeISO"]) {
     wrap(Reflect.get(globalThis, "Temporal")?.Now, name, unstable("Temporal.Now"));
   }
+  watchDateFormats();
   for (const name of ["randomUUID", "getRandomValues"] as const) {
     wrap(globalThis.crypto, name, unstable(name));
   }
@@ -113,6 +114,24 @@ function watchDate(): void {
     return branches?.isOpen ? branches.unstableValues.checkDateUse(current) : current;
   };
   Reflect.defineProperty(globalThis, "Date", { configurable: true, get, set: (replacement) => (current = replacement) });
+}
+
+/** A format reads the clock if it gets no date. Its `format` is a getter that returns a bound function. */
+function watchDateFormats(): void {
+  const { prototype } = Intl.DateTimeFormat;
+  const hook: Hook = (branches, native, args) => (args[0] === undefined ? unstable("Intl.DateTimeFormat")(branches, native, args) : native(...args));
+  wrap(prototype, "formatToParts", hook);
+  const getNative = Reflect.getOwnPropertyDescriptor(prototype, "format")?.get;
+  function get(this: Intl.DateTimeFormat): unknown {
+    const bound = { format: getNative?.call(this) as unknown };
+    if (currentOrigin()?.branches?.isOpen) {
+      wrap(bound, "format", hook);
+    }
+    return bound.format;
+  }
+  if (getNative !== undefined) {
+    Reflect.defineProperty(prototype, "format", { get });
+  }
 }
 
 const immediate: Hook = (branches, native, args) => {

@@ -10,6 +10,7 @@ const WARNINGS = {
   "Date.now": CLOCK,
   "new Date()": CLOCK,
   "Temporal.Now": CLOCK,
+  "Intl.DateTimeFormat": CLOCK,
   "Math.random": RANDOM,
   randomUUID: RANDOM,
   randomInt: RANDOM,

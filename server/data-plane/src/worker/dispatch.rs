@@ -96,6 +96,7 @@ impl Dispatcher {
             action: entry.activation.next_action().or(init).unwrap_or_default(),
             state_version: state_version(state),
             avoided: entry.activation.avoided_session(),
+            parent_build: entry.activation.parent_build(),
             turns: to_u32(ready.min(turns_by_size)),
             priority,
         };

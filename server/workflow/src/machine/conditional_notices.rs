@@ -3,7 +3,10 @@
 //! A host sees that a type ignores a field of an input, or that no handler has matched an error's class. It cannot see
 //! whether that is intended, or whether a deploy has renamed the field or the class.
 
-use super::{history::History, lifecycle::warn};
+use super::{
+    history::History,
+    lifecycle::{warn, warn_with_parents},
+};
 use crate::{context::Context, state::RunState, value::digest};
 
 /// The maximum length of [`RunState::expected_notices`]. A run that has reached it gets no such warning.
@@ -25,6 +28,10 @@ pub(super) fn apply(
     history: &History,
     (warning, message): (&str, String),
 ) {
+    // Only the input has been read so far, and other code has written it.
+    if state.operations == 0 && ![0, cx.build].contains(&state.parent_build) {
+        return warn_with_parents(cx, state, warning, message);
+    }
     let mut fingerprint = digest(&[&message]);
     fingerprint.truncate(FINGERPRINT_BYTES);
     let expected = &mut state.expected_notices;

@@ -10,6 +10,7 @@ use crate::{
 
 /// Limits the work for one stop.
 const CHECKED_MAX: usize = 16;
+const SIGNAL_OVERTAKEN: &str = "SIGNAL_OVERTAKEN";
 
 /// Checks the operations that the function is about to stop. A signal that their branch has received is not unread, so
 /// nothing else shows that its work is incomplete.
@@ -82,15 +83,16 @@ pub(super) fn check_overtaken(cx: &mut Context<'_>, state: &mut RunState, histor
         "the function has returned without a signal {unread:?} that arrived before the signal {later:?}, which it has \
          received. To handle signals in their order, race them in one loop, and do each one's work after the race"
     );
-    warn(cx, state, "SIGNAL_OVERTAKEN", text);
+    warn(cx, state, SIGNAL_OVERTAKEN, text);
 }
 
-/// Checks a run that completes. [`signal_pause`](super::signal_pause) covers only a prompt return after the last wait.
-pub(super) fn check_late(cx: &mut Context<'_>, state: &mut RunState, history: &History) {
-    let Some(name) = history.signals.find_late() else { return };
+/// Checks a run that completes.
+pub(super) fn check_completed(cx: &mut Context<'_>, state: &mut RunState) {
+    let is_reported = state.warnings.iter().any(|it| it.reason == SIGNAL_OVERTAKEN);
+    let Some(name) = state.unread.keys().next().filter(|_| !is_reported) else { return };
     let text = format!(
-        "the function has returned without a signal {name:?} that arrived after its last wait had ended. If every signal \
-         must be handled, return directly after a wait that finds none, or use `restart`"
+        "the function has returned without receiving a signal {name:?}. If every signal must be handled, return directly \
+         after a wait that finds none, or use `restart`"
     );
     warn(cx, state, "SIGNAL_UNREAD", text);
 }

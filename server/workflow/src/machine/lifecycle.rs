@@ -168,7 +168,14 @@ pub(super) fn wake(cx: &mut Context<'_>, state: &mut RunState) {
 }
 
 pub(super) fn on_timer(cx: &mut Context<'_>, state: &mut RunState) {
-    cx.changes.delete |= state.expires_at.is_some_and(|at| at <= cx.now.wall);
+    let is_expired = |state: &RunState| state.expires_at.is_some_and(|at| at <= cx.now.wall);
+    // A deploy may have extended the retention since the run ended.
+    if is_expired(state) {
+        let extended = state.finished_at.map(|at| at.saturating_add_unsigned(cx.retention_ms));
+        state.expires_at = state.expires_at.max(extended);
+        cx.changes.must_save = true;
+    }
+    cx.changes.delete |= is_expired(state);
     if cx.changes.delete {
         state.stragglers.clear(cx);
         state.unanswered.clear();
@@ -437,6 +444,7 @@ pub(super) fn forget_journal(cx: &mut Context<'_>, state: &mut RunState) {
     state.restarts += 1;
     state.operations = 0;
     state.idle_at = 0;
+    state.parent_build = 0;
     state.expected_notices.clear();
     state.bytes = 0;
     state.has_undo = false;

@@ -170,7 +170,8 @@ pub(super) fn fail_interrupted(
     step: &StepOperation,
 ) {
     let text = format!(
-        "step {:?} was interrupted, because its host stopped or lost its connection; it may have taken effect",
+        "step {:?} was interrupted, because its host stopped or lost its connection; it may have taken effect. To let a \
+         step finish during a shutdown, raise the host's drain timeout",
         operations.0[at].name
     );
     let policy = retry_policy(step.retry.as_ref());

@@ -66,10 +66,11 @@ pub(super) fn code_changed(
     blocked
 }
 
-pub(super) fn repeated_name(name: &str) -> Box<Blocked> {
+/// `first` is the kind of the operation that has the name.
+pub(super) fn repeated_name(name: &str, first: Kind) -> Box<Blocked> {
     let text = format!(
-        "the name {name:?} is used for more than one operation. Give each operation its own name; in a loop, add the \
-         item to the name, or use a scope"
+        "the name {name:?} is used for more than one operation, first for a {first}. Give each operation its own name; in \
+         a loop, add the item to the name, or use a scope"
     );
     Box::new(Blocked { requested: name.to_owned(), ..*Blocked::new("REPEATED_NAME", text) })
 }

@@ -63,7 +63,7 @@ pub(super) fn route(
         _ if let Some(stop) = refusal.filter(|_| !is_running && kind != Kind::Patch) => {
             Route::Refuse(stop)
         }
-        (_, Some(_)) => Route::Block(repeated_name(name)),
+        (_, Some(known)) => Route::Block(repeated_name(name, known.kind)),
         (Kind::Limit, None) if history.decisions.will_refuse(name, request.shielded) => {
             Route::Defer
         }

@@ -32,7 +32,9 @@ pub const SEED_ENTRY: &str = "callboard-run-seed";
 /// The metadata entry with the milliseconds by which an outage has delayed the start of a run.
 pub(super) const DELAY_ENTRY: &str = "callboard-run-delay";
 /// The metadata entry of a child that starts while an ancestor holds a permit.
-pub(super) const PERMIT_ENTRY: &str = "callboard-run-permit";
+const PERMIT_ENTRY: &str = "callboard-run-permit";
+/// The metadata entry of a child with the [`Context::build`] that has written its input.
+const BUILD_ENTRY: &str = "callboard-run-build";
 /// The metadata entry with which a host marks a call whose effect a retry of the run reverses.
 const REPEATABLE_ENTRY: &str = "workflow-repeatable";
 /// The entries of a run's metadata that its calls and children inherit.
@@ -185,8 +187,9 @@ pub(super) fn send(
             metadata.insert(DELAY_ENTRY.into(), pending.delay.start_ms.to_string());
         }
     }
-    if pending.kind == Kind::Child && has_permit && !cx.has_old_nodes {
-        metadata.insert(PERMIT_ENTRY.into(), "true".into());
+    if pending.kind == Kind::Child && !cx.has_old_nodes {
+        metadata.extend(has_permit.then(|| (PERMIT_ENTRY.into(), "true".into())));
+        metadata.insert(BUILD_ENTRY.into(), cx.build.to_string());
     }
     let ends_stream = metadata.remove(ENDS_STREAM_ENTRY).is_some();
     pending.repeatable =
@@ -214,6 +217,16 @@ pub(super) fn send(
     cx.changes.calls.push(outgoing);
     if pending.kind == Kind::Tell {
         state.waiting.end(cx, at, Outcome::Empty);
+    }
+}
+
+/// Moves the entries that [`send`] adds for a child from the metadata to the new run's state.
+pub(super) fn inherit(state: &mut RunState, metadata: &mut Metadata) {
+    let is_under_permit = metadata.remove(PERMIT_ENTRY).is_some();
+    let build = metadata.remove(BUILD_ENTRY).and_then(|it| it.parse().ok());
+    if !state.parents.is_empty() {
+        state.is_under_permit = is_under_permit;
+        state.parent_build = build.unwrap_or(0);
     }
 }
 

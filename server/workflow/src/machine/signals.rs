@@ -2,11 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::{
-    journal::{Entry, Event, Kind},
-    state::RunState,
-    value::Value,
-};
+use crate::{journal::Entry, state::RunState, value::Value};
 
 /// The maximum number of names for which a run's state counts the unread signals.
 const COUNTED_NAMES_MAX: usize = 64;
@@ -35,8 +31,6 @@ pub(super) struct Signals {
     latest: BTreeMap<String, (u64, Entry)>,
     /// The latest receipt of each signal.
     receipts: BTreeMap<String, Receipt>,
-    /// The signals whose latest wait has ended without one, with the time of that end.
-    given_up: BTreeMap<String, i64>,
     counts: BTreeMap<String, u32>,
     bytes: u64,
     has_delivered: bool,
@@ -90,14 +84,6 @@ impl Signals {
         Some((self.counts.keys().find(is_overtaken)?, later))
     }
 
-    /// Returns an unread signal that has arrived after the function gave up waiting for it.
-    pub(super) fn find_late(&self) -> Option<&str> {
-        let is_late = |name: &&String| {
-            self.given_up.get(*name).is_some_and(|at| self.arrived_at(name) >= Some(*at))
-        };
-        self.counts.keys().find(is_late).map(String::as_str)
-    }
-
     fn first_key(&self, name: &str) -> Option<&(String, u64)> {
         let (key, _) = self.unread.range((name.to_owned(), 0)..).next()?;
         (key.0 == name).then_some(key)
@@ -131,11 +117,6 @@ impl Signals {
         let scope = entry.name.rfind('/').map(|at| &entry.name[..=at]);
         if let Some(scope) = scope {
             self.latest.remove(scope);
-        }
-        if entry.has_received_signal() {
-            self.given_up.remove(&entry.target);
-        } else if (entry.event, entry.kind) == (Event::Ended, Some(Kind::Signal)) {
-            self.given_up.insert(entry.target.clone(), entry.occurred_at());
         }
         let (number, signal) = entry.has_received_signal().then(|| self.take(&entry.target))??;
         let receipt = Receipt { arrival: number, since: entry.since, ended_at: entry.at };

@@ -51,3 +51,15 @@ fn a_sender_of_ever_new_fields_does_not_grow_the_state() {
     execute(&mut flow, &[], &fields);
     assert!(warnings(&flow).is_empty());
 }
+
+#[test]
+fn a_field_of_the_input_gets_a_warning_if_the_parent_has_other_code() {
+    for (build, expected) in [(7, 0), (8, 1)] {
+        let started = Fixture::start();
+        let mut state = serde_json::json!(started.run.state());
+        state["parentBuild"] = 7.into();
+        let mut flow = Fixture::load(&state.to_string(), started.journal).deployed(build);
+        ignore(&mut flow, "discount");
+        assert_eq!(warnings(&flow).len(), expected);
+    }
+}

@@ -13,6 +13,7 @@ pub(crate) struct Fixture {
     /// The state of the latest commit.
     stored: RunState,
     elapsed_ms: u64,
+    build: u32,
     names: Vec<String>,
     check: u32,
     /// True if the host answers quick checks at once, as if the function had nothing more to request.
@@ -73,6 +74,7 @@ impl Fixture {
             journal,
             stored,
             elapsed_ms: 0,
+            build,
             names: Vec::new(),
             check: 0,
             is_prompt: true,
@@ -81,7 +83,6 @@ impl Fixture {
             run.retry(cx, &Default::default(), "").expect("an unfinished run");
             assert!(run.begin_read());
             run.on_journal(cx, Ok(entries));
-            cx.build = build;
             run.on_dispatched(cx, 1);
         });
         this
@@ -120,7 +121,7 @@ impl Fixture {
     }
 
     pub(crate) fn apply(&mut self, input: impl FnOnce(&mut Run, &mut Context<'_>)) -> Responses {
-        let mut cx = context(self.elapsed_ms);
+        let mut cx = Context { build: self.build, ..context(self.elapsed_ms) };
         input(&mut self.run, &mut cx);
         self.run.advance(&mut cx);
         if cx.changes.needs_commit() {

@@ -59,7 +59,7 @@ fn every_field_of_format_2_is_kept() {
     "release":{"limit":"x/slot","entries":4,"execution":2}}],
     "failing":true,"isStuck":true,"warnings":[{"reason":"FOREIGN_WAIT","message":"m"}],"customStatus":{"done":1},
     "storedStatus":{"count":2,"binary":{"base64":"CAE="}},"crashes":2,"hasSlowThreads":true,"idleAt":4,"cancelledRestarts":1,
-    "expectedNotices":["1f"],"inputBuild":3,"repair":{"failingAt":3,
+    "expectedNotices":["1f"],"inputBuild":3,"parentBuild":4,"repair":{"failingAt":3,
     "failed":{"repeats":["a"],"moreRepeats":1},"stopped":{"repeats":[],"moreRepeats":0},"handler":"refund"}}"##;
     let entry = r##"{"event":"endedLate","at":6,"name":"a","arguments":"#1f","key":"k","system":"","refused":true,"before":2,
     "ordered":true,"afterError":1,"precedesError":true,"lateMs":1,"shielded":true,"follows":"z","checkpoint":{"json":7},

@@ -58,6 +58,12 @@ impl Activation {
         self.workflow_run().is_some_and(|run| run.state().cancelled)
     }
 
+    /// Returns the build of the host that has started the actor as a child, or 0.
+    #[must_use]
+    pub fn parent_build(&self) -> u32 {
+        self.workflow_run().map_or(0, |run| run.state().parent_build)
+    }
+
     fn execution_mut(&mut self) -> Option<&mut QueuedCall> {
         let busy = self.busy.as_mut()?;
         let running = busy.run.iter_mut().map(|running| &mut running.item);

@@ -21,6 +21,8 @@ pub(super) struct RunRequirements<'a> {
     pub(super) state_version: u32,
     /// The session to avoid, because its host did not understand an earlier call to this actor.
     pub(super) avoided: SessionId,
+    /// For the child of a workflow, the build that has started it. It is 0 otherwise.
+    pub(super) parent_build: u32,
     /// The number of turns in the run.
     pub(super) turns: u32,
     pub(super) priority: Priority,
@@ -54,7 +56,8 @@ pub(super) enum ReserveError {
 ///
 /// 1. The host supports the version of the actor's state.
 /// 2. The session is not the one to avoid. For a workflow, it does not have the same version either.
-/// 3. The host has the version that the rollout assigns to the actor.
+/// 3. The host has the version that the rollout assigns to the actor. A child that is not pinned follows its parent's
+///    build instead, while that has a share of the actors, because other code could ignore a part of its input.
 ///
 /// The remaining session with the lowest [load](SessionLink::load) is chosen.
 ///
@@ -85,12 +88,20 @@ pub(super) fn reserve(
         offers.sort_by_cached_key(|offer| offer.link.load());
     }
     let rollout = &actor_type.runtime.evolution.rollout;
-    if rollout.is_empty() {
+    if rollout.is_empty() && wanted.parent_build == 0 {
         return reserve_first(&offers, wanted);
     }
     let assignment = rollout.assignment(wanted.key);
-    let fits = |offer: &HostOffer| {
-        takes_turns(offer) && rollout.fits(assignment, &offer.link.info.version)
+    let is_pinned = matches!(assignment, Assignment::Pinned(_));
+    let is_like_parent = |offer: &HostOffer| {
+        let info = &offer.link.info;
+        takes_turns(offer) && info.build == wanted.parent_build && rollout.has_share(&info.version)
+    };
+    let follows_parent =
+        wanted.parent_build != 0 && !is_pinned && offers.iter().any(|it| is_like_parent(it));
+    let fits = |offer: &HostOffer| match follows_parent {
+        true => is_like_parent(offer),
+        false => takes_turns(offer) && rollout.fits(assignment, &offer.link.info.version),
     };
     let (fitting, others): (Vec<&HostOffer>, _) = offers.into_iter().partition(|offer| fits(offer));
     if fitting.is_empty() {
@@ -103,7 +114,7 @@ pub(super) fn reserve(
         return reserve_first(&others, RunRequirements { turns, ..wanted });
     }
     reserve_first(&fitting, wanted).or_else(|full| {
-        if !matches!(assignment, Assignment::Pinned(_)) && is_overdue() {
+        if !is_pinned && is_overdue() {
             return reserve_first(&others, wanted);
         }
         let has_credit =
