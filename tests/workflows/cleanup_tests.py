@@ -76,8 +76,10 @@ def test_a_clean_up_does_not_wait_for_another_that_has_timed_out(app):
     assert effects(run) == [("step", "a"), ("step", "b")]
 
 
-def test_a_branch_that_does_not_know_of_the_cancellation_gives_no_warning(app):
-    run = app.start(parallel([step("a", ms=2000), step("b")], [catch(signal("never"))]))
+@pytest.mark.parametrize("width", [1, 5])
+def test_a_branch_that_does_not_know_of_the_cancellation_gives_no_warning(app, width):
+    later = parallel(*([step(f"b{it}")] for it in range(width)))
+    run = app.start(parallel([step("a", ms=2000), later], [catch(signal("never"))]))
     run.logs("a").waits("never").call("cancel")
     assert (warnings(run, "cancelled"), run.names()) == ([], ["a"])
 
@@ -222,7 +224,8 @@ def test_a_loser_that_has_not_finished_the_work_for_its_signal_gives_a_warning(a
     handler, warns = HANDLERS[case]
     run = app.start(signal("begin"), race("r", a=handler, b=[signal("end")]))
     run.signal("begin")
-    run.signal("mail")
+    if case != "no signal":
+        run.signal("mail")
     run.logs("r/a/send")
     if case == "a finished step":
         run.waits("r/a/more")

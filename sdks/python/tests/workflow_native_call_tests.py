@@ -55,6 +55,9 @@ CALLS: dict[str, tuple[Callable[[], object], str]] = {
         "NATIVE_CLOCK: the function calls loop.time at workflow_native_call_tests.py",
     ),
     "time": (lambda: time.time(), "NATIVE_CLOCK"),
+    "strftime": (lambda: time.strftime("%T"), "NATIVE_CLOCK: the function calls strftime"),
+    "localtime": (lambda: time.localtime(), "NATIVE_CLOCK"),
+    "formatted": (lambda: time.strftime("%T", time.gmtime(5)), ""),
     "default": (Booking, "NATIVE_RANDOM: the function calls uuid.uuid4"),
     "model": (lambda: Ticket(), "NATIVE_RANDOM: the function calls uuid.uuid4"),
     "model-time": (lambda: Event(), "NATIVE_CLOCK"),
@@ -138,6 +141,23 @@ async def a_hash_that_a_step_updates_gives_a_warning() -> None:
         digest = hashlib.sha256()
         await wf.step("a", lambda: digest.update(b"a"))
         return digest.hexdigest()
+
+    async with TestNode(flow) as node:
+        run = flow.ref(node.client, "r")
+        await run.run()
+        assert (await warnings_of(run)).startswith("ARGUMENTS_CHANGED")
+
+
+@pytest.mark.parametrize("is_argument", [False, True])
+async def a_buffer_that_a_step_changes_gives_a_warning(is_argument: bool) -> None:
+    def label(parcel: bytearray | list[int]) -> bool:
+        parcel[0] = 7
+        return True
+
+    @workflow
+    async def flow(wf: Workflow, _: None) -> None:
+        buffer = bytearray(1)
+        await (wf.step("a", label, [0]) if is_argument else wf.step("a", lambda: label(buffer)))
 
     async with TestNode(flow) as node:
         run = flow.ref(node.client, "r")

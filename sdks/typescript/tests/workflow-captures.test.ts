@@ -103,6 +103,7 @@ const FUNCTIONS: Record<string, [run: (wf: Workflow) => Promise<unknown>, warnin
   "the time from Moment": [async () => moment().year(), /^NATIVE_CLOCK: The function calls Date.now at workflow-captures/],
   "a fixed time in Moment": [async () => moment("2020-02-01", "YYYY-MM-DD").add(1, "day").date(), /^$/],
   "an argument that a step changes": [(wf) => wf.step("pay", async (_, order) => void (order.paid = true), { args: [{ paid: false }] }), /^ARGUMENTS_CHANGED: The step "pay" has changed its copy/],
+  "an argument that a step changes before it returns true": [(wf) => wf.step("pay", (_, order) => (order.paid = true), { args: [{ paid: false }] }), /^ARGUMENTS_CHANGED: /],
   "an argument that a step in a scope changes later": [
     (wf) => wf.scope("s").step("pay", (_, order) => ({ then: (resolve: (result?: undefined) => void) => resolve(void (order.paid = true)) }), { args: [{ paid: false }] }),
     /^ARGUMENTS_CHANGED: The step "s\/pay" has changed its copy/,

@@ -84,7 +84,7 @@ def _on_call(code: CodeType, offset: int, function: object, first_argument: obje
         caller = sys._getframe(1)
         if nativecalls.is_foreign(caller):
             return sys.monitoring.DISABLE
-        if found := nativecalls.find_native(function, first_argument):
+        if found := nativecalls.find_native(function, first_argument, code, offset):
             _relevant_places.add((id(code), offset))
             if monitor is not None:
                 nativecalls.report(*found, caller, monitor.warn)

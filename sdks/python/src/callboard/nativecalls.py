@@ -4,13 +4,14 @@ The functions of `datetime` cannot be replaced, so `codemonitor` watches the cal
 """
 
 import asyncio
+import dis
 import os
 import random
 import sys
 import time
 from collections.abc import Callable
 from datetime import date
-from types import BuiltinFunctionType, FrameType, MethodType
+from types import BuiltinFunctionType, CodeType, FrameType, MethodType
 from typing import Any
 
 from .foreignwaits import TOLERATED, is_library, module_of
@@ -25,6 +26,14 @@ _BUILT_INS: dict[object, _Kind] = {
     time.time_ns: _CLOCK,
     os.urandom: _RANDOM,
     open: _FILE,
+}
+#: These read the clock if they get only this many arguments.
+_TIME_DEFAULTS: dict[object, int] = {
+    time.asctime: 0,
+    time.ctime: 0,
+    time.gmtime: 0,
+    time.localtime: 0,
+    time.strftime: 1,
 }
 _CLOCK_METHODS = ("now", "utcnow", "today")
 _UUIDS = ("uuid1", "uuid4", "uuid6", "uuid7")
@@ -41,8 +50,13 @@ type _Kind = tuple[str, str]
 type _Warn = Callable[[str, str], None]
 
 
-def find_native(function: Any, first_argument: object) -> tuple[_Kind, str] | None:
-    """Returns the kind and the name of a function that may have no Python code."""
+def find_native(
+    function: Any, first_argument: object, code: CodeType, offset: int
+) -> tuple[_Kind, str] | None:
+    """Returns the kind and the name of a function that may have no Python code.
+
+    `offset` is the place of the call's instruction in `code`.
+    """
     is_bound = type(function) in (BuiltinFunctionType, MethodType)
     owner = function.__self__ if is_bound else first_argument
     is_of_loop = issubclass(type(owner), asyncio.AbstractEventLoop)
@@ -55,6 +69,9 @@ def find_native(function: Any, first_argument: object) -> tuple[_Kind, str] | No
         kind = _RANDOM
     elif isinstance(owner, type):
         kind = _CLOCK if issubclass(owner, date) and function.__name__ in _CLOCK_METHODS else None
+    elif function in _TIME_DEFAULTS:
+        without_time = bytes([dis.opmap["CALL"], _TIME_DEFAULTS[function]])
+        kind = _CLOCK if code.co_code.startswith(without_time, offset) else None
     else:
         kind = _BUILT_INS.get(function)
     return kind and (kind, function.__qualname__)

@@ -4,6 +4,7 @@ through a closure.
 The step cannot get a copy, because the object may be a client or a service.
 """
 
+import array
 import asyncio
 import contextlib
 import dataclasses
@@ -15,6 +16,7 @@ import queue
 import random
 import sys
 import threading
+import zlib
 from collections import deque
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
@@ -33,6 +35,8 @@ OBJECTS_MAX = 4_096
 RUNNING_STEPS_MAX = 64
 #: Limits the search for the function's own objects, which a replay also makes.
 _OWN_OBJECTS_MAX = 256
+#: How much of a buffer is compared.
+_HASHED_ITEMS_MAX = 4_096
 _SCALARS = (str, bytes, int, float)
 
 
@@ -204,6 +208,8 @@ def _state_of(value: Any) -> list[object]:
         return [value.is_set()]
     if isinstance(value, (io.StringIO, io.BytesIO)):
         return [value.tell()]
+    if isinstance(value, (bytearray, array.array)):
+        return [len(value), zlib.crc32(bytes(value[:_HASHED_ITEMS_MAX]))]
     if hasattr(value, "hexdigest"):
         return [value.hexdigest()]
     if isinstance(value, (asyncio.Queue, queue.Queue)):

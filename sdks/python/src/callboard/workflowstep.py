@@ -130,8 +130,8 @@ class RunningStep:
         try:
             arguments = copy.deepcopy(self._body.arguments)
             value = await self._invoke(arguments)
-            # A step with a result may have used its copy to compute that.
-            if value is None and arguments:
+            # A step with another result may have used its copy to compute that.
+            if arguments and (value is None or isinstance(value, bool)):
                 self._body.check_arguments(arguments)
             await self._writers.close()
         except KeyboardInterrupt, GeneratorExit:

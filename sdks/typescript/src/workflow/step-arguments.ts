@@ -11,8 +11,8 @@ export function bindArguments(execution: WorkflowExecution, name: string, run: (
   return (step) => {
     const copy: unknown[] = ANY_VALUE.decode(encoded);
     const check = (result: unknown): unknown => {
-      // A step with a result may have used its copy to compute that.
-      if (result === undefined && !isSame(copy, ANY_VALUE.decode(encoded))) {
+      // A step with another result may have used its copy to compute that.
+      if ((result === undefined || typeof result === "boolean") && !isSame(copy, ANY_VALUE.decode(encoded))) {
         execution.branches.warn("ARGUMENTS_CHANGED", `The step "${name}" has changed its copy of an argument, which the function does not see; return the value from the step.`);
       }
       return result;

@@ -78,6 +78,7 @@ impl Delivery {
             || host.is_prompt()
                 && (pacing.may_patch_precede(history)
                     || Pacing::may_request_precede(history)
+                    || self.clean_ups.holds_next(history)
                     || self.catch_up.is_active() && Pacing::may_due_operation_precede(history));
         Next { receiver, is_held, awaits_decision }
     }

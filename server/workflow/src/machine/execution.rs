@@ -209,6 +209,7 @@ impl Execution {
             _ if self.kept_request.has_name(name) => self.compensation.wait(index, false),
             _ => {
                 self.host.on_operation();
+                self.delivery.clean_ups.on_request(cx, state, &self.history, &asked.request);
                 self.delivery.catch_up.on_request(cx, state, &self.history, &asked.request);
                 self.delivery.lag.on_request(cx, state, &self.history, &asked.request);
                 let follows =
@@ -252,7 +253,6 @@ impl Execution {
             Route::Replay { was_refused } => {
                 if was_refused {
                     self.compensation.count_refusal();
-                    self.delivery.clean_ups.on_refused(cx, state, &self.history, request);
                 }
                 match matching::check(cx, state, &mut self.history, request, (kind, &target)) {
                     Ok(()) => self.attach(state, asked),
@@ -272,7 +272,6 @@ impl Execution {
 
     fn on_refused(&mut self, cx: &mut Context<'_>, state: &mut RunState, asked: Asked, stop: Stop) {
         check_refused(cx, state, &self.history, &asked.request);
-        self.delivery.clean_ups.on_refused(cx, state, &self.history, &asked.request);
         // A branch that ignores these errors would keep the host and the node busy, so it gets no response.
         if !self.compensation.count_refusal() {
             let Asked { request, .. } = &asked;

@@ -95,9 +95,10 @@ pub(super) fn summarise(cx: &mut Context<'_>, state: &mut RunState) {
     if !state.has_permits() {
         state.unanswered.clear();
     }
-    state.stragglers.prune(&state.token, &state.waiting, !state.returned_permits.is_empty());
+    let operations = (state.token.as_str(), &state.waiting);
+    state.stragglers.prune(cx.now.wall, operations, !state.returned_permits.is_empty());
     let has_compensated = state.compensated && state.failed_from.is_some();
-    if let Some(name) = state.stragglers.overtaken(cx.now.wall, &state.waiting, has_compensated) {
+    if let Some(name) = state.stragglers.overtaken(cx.now.wall, has_compensated) {
         warn(cx, state, "ATTEMPT_LOST", lost_attempt_message(name));
     }
 }

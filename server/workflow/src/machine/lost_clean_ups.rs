@@ -1,6 +1,6 @@
 //! Reports a clean-up that does not run or that fails. A cancelled run has no error that would show it.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 use callboard_proto::host::v1::{
     WorkflowRequest, workflow_finish::Outcome, workflow_request::Request,
@@ -13,53 +13,55 @@ use super::{
     lifecycle::{warn, warn_with_parents},
     request::identify,
 };
-use crate::{context::Context, journal::Entry, state::RunState, value::Failure};
+use crate::{
+    context::Context,
+    journal::{Entry, UNDO_PREFIX},
+    state::RunState,
+    value::Failure,
+};
 
 /// Its messages omit the text of an exception, because end users can read warnings.
 const CLEAN_UP_FAILED: &str = "CLEAN_UP_FAILED";
 
+/// The node cannot see which branch makes a request. A branch that receives a result after its stop does not know of that stop,
+/// so the node wakes it alone, and excuses its requests.
 #[derive(Debug, Default)]
-struct StoppedScope {
-    /// True once the function has received the error of the stop in this scope.
-    has_error: bool,
-    /// The number of branches that have received another outcome since the stop, and may not know of it.
-    unaware: u32,
+pub(super) struct LostCleanUps {
+    /// The prefixes of the scopes that have received the error of their stop. That of a cancelled run is empty.
+    informed: BTreeSet<String>,
+    /// True if the last outcome was such a result.
+    has_woken_unaware: bool,
 }
 
-/// The stopped scopes by their prefix, which is empty for a cancelled run.
-///
-/// The node cannot see which branch makes a request. Each result that a stopped scope still receives therefore excuses one.
-#[derive(Debug, Default)]
-pub(super) struct LostCleanUps(BTreeMap<String, StoppedScope>);
-
 impl LostCleanUps {
+    /// Returns true if the next outcome must wait until the function has reacted to the last one.
+    pub(super) fn holds_next(&self, history: &History) -> bool {
+        history.peek().is_some_and(|(_, next)| self.has_woken_unaware || is_unaware(history, next))
+    }
+
     pub(super) fn on_woken(&mut self, history: &History, outcome: &Entry) {
-        let Some(prefix) = stopped_scope(history, &outcome.name, outcome.shielded) else { return };
-        let scope = self.0.entry(prefix).or_default();
-        let reason = outcome.error.as_ref().map(|it| it.reason.as_str());
-        if outcome.abandoned || reason == Some(ErrorKind::RunCancelled.reason()) {
-            scope.has_error = true;
-        } else {
-            scope.unaware += 1;
+        self.has_woken_unaware = is_unaware(history, outcome);
+        if !self.has_woken_unaware {
+            self.informed.extend(stopped_scope(history, &outcome.name, outcome.shielded));
         }
     }
 
-    pub(super) fn on_refused(
-        &mut self,
+    pub(super) fn on_request(
+        &self,
         cx: &mut Context<'_>,
         state: &mut RunState,
         history: &History,
         request: &WorkflowRequest,
     ) {
         let name = &request.name;
+        if self.informed.is_empty() || self.has_woken_unaware || history.get(name).is_some() {
+            return;
+        }
         let Some(prefix) = stopped_scope(history, name, request.shielded) else { return };
-        let Some(scope) = self.0.get_mut(&prefix) else { return };
-        if scope.unaware > 0 {
-            scope.unaware -= 1;
-        } else if let Some((kind, _)) = identify(request)
-            && kind.has_effect()
-            && scope.has_error
-        {
+        let Some((kind, _)) = identify(request) else { return };
+        let has_started = matches!(&request.request, Some(Request::Step(step)) if step.started);
+        let is_refused = !has_started && !name.starts_with(UNDO_PREFIX);
+        if is_refused && kind.has_effect() && self.informed.contains(&prefix) {
             let cause = if prefix.is_empty() {
                 "the run was cancelled"
             } else {
@@ -71,6 +73,14 @@ impl LostCleanUps {
             warn(cx, state, "STEP_NOT_AWAITED", text);
         }
     }
+}
+
+/// Returns true if the outcome wakes a stopped branch without the error of that stop.
+fn is_unaware(history: &History, outcome: &Entry) -> bool {
+    let reason = outcome.error.as_ref().map(|it| it.reason.as_str());
+    !outcome.abandoned
+        && reason != Some(ErrorKind::RunCancelled.reason())
+        && stopped_scope(history, &outcome.name, outcome.shielded).is_some()
 }
 
 fn stopped_scope(history: &History, name: &str, is_shielded: bool) -> Option<String> {

@@ -46,6 +46,9 @@ pub(super) struct Straggler {
     /// True if the step is a clean-up itself.
     #[serde(skip_serializing_if = "is_default")]
     is_shielded: bool,
+    /// True if a later attempt has begun.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) is_repeated: bool,
 }
 
 /// The stragglers of a run, oldest first.
@@ -162,19 +165,11 @@ impl Stragglers {
     /// Returns a step that has been repeated or compensated, although an attempt that no host reports may still run.
     ///
     /// A lost host may be frozen instead of dead, so any attempt counts if it is compensated before its timeout has passed.
-    pub(super) fn overtaken(
-        &self,
-        now: i64,
-        operations: &Operations,
-        has_compensated: bool,
-    ) -> Option<&str> {
-        let is_repeated = |lost: &Straggler| {
-            operations.iter().any(|it| it.name == lost.name && it.attempts > lost.attempt)
-        };
+    pub(super) fn overtaken(&self, now: i64, has_compensated: bool) -> Option<&str> {
         let is_overtaken = |lost: &&Straggler| {
             let is_undone = lost.undo && has_compensated;
             if lost.is_remote {
-                is_undone || is_repeated(lost)
+                is_undone || lost.is_repeated
             } else {
                 is_undone && now < lost.until
             }
@@ -241,16 +236,20 @@ impl Stragglers {
         has_changed
     }
 
-    /// Forgets the stragglers whose end would change nothing. `has_returned_permits` is true if permits wait for some.
+    /// Marks the repeated stragglers, and forgets those whose end would change nothing. `has_returned_permits` is true if
+    /// permits wait for some.
     pub(super) fn prune(
         &mut self,
-        token: &str,
-        operations: &Operations,
+        now: i64,
+        (token, operations): (&str, &Operations),
         has_returned_permits: bool,
     ) {
-        self.0.retain(|it| {
+        self.0.retain_mut(|it| {
+            let is_later = |step: &Pending| step.name == it.name && step.attempts > it.attempt;
+            it.is_repeated |= it.token == token && operations.iter().any(is_later);
             let is_needed = || {
                 it.undo
+                    || it.is_repeated && now < it.until
                     || it.needs_permit
                     || it.lost_at.is_some()
                     || operations.position(&it.name).is_some()

@@ -329,6 +329,14 @@ fn on_straggler(
         return result(!is_wanted || has_lost_permit, false);
     };
     let has_result = matches!(report.outcome, Some(Outcome::Value(_) | Outcome::InvalidResult(_)));
+    if has_result && straggler.is_repeated {
+        let text = format!(
+            "an attempt of the step {:?} has returned after the next one had begun, because its host was silent or it has \
+             long ignored an abort. The step may have taken effect twice, so check that effect",
+            update.name
+        );
+        lifecycle::warn(cx, state, "STEP_REPEATED", text);
+    }
     let may_compensate =
         straggler.undo && !matches!(state.status, Status::Completed | Status::Terminated);
     let is_undecided =

@@ -306,3 +306,15 @@ fn the_result_of_a_detached_attempt_does_not_overtake_a_due_timer() {
     let (_, responses) = update(&mut flow, Some("done"));
     assert_eq!(responses.iter().map(|it| it.0.as_str()).collect::<Vec<_>>(), ["late", "a"]);
 }
+
+#[test]
+fn a_lost_attempt_that_returns_after_its_repetition_warns() {
+    let mut flow = detached(step(0, 0));
+    assert!(matches!(&pass(&mut flow, 20)[..], [(_, Some(Response::Attempt(_)))]));
+    flow.request("a", report("second"));
+    flow.request("", Request::Finish(WorkflowFinish::default()));
+    flow.apply(|run, cx| run.on_result(cx, Ok(Value::default()), String::new()));
+    assert_eq!((flow.run.state().status, flow.warnings()), (Status::Completed, vec![]));
+    update(&mut flow, Some("first"));
+    assert_eq!(flow.warnings(), ["STEP_REPEATED"]);
+}

@@ -54,7 +54,7 @@ fn every_field_of_format_2_is_kept() {
     "endingChildren":{"t-3-0":{"name":"c","token":"t","since":6,"until":9,"isOverdue":false}},
     "blocked":{"reason":"HOST_FAILED","message":"m","since":7,"builds":[3]},"unread":{"go":1},"permitTickets":{"slot":"t-1"},
     "stragglers":[{"name":"b","token":"t","execution":1,"attempt":1,"since":6,"undo":true,"undoAt":8,"lostAt":9,"until":10,
-    "isRemote":true,"permit":null,"needsPermit":true,"isShielded":true}],"returnedPermits":[{"permit":{"actor":{"system":"default","type":"Flow","key":"$limit/k"},"ticket":"t-2"},
+    "isRemote":true,"permit":null,"needsPermit":true,"isShielded":true,"isRepeated":true}],"returnedPermits":[{"permit":{"actor":{"system":"default","type":"Flow","key":"$limit/k"},"ticket":"t-2"},
     "token":"t","scope":"x/","held":{"start":5,"end":7},"running":{"a":1},
     "release":{"limit":"x/slot","entries":4,"execution":2}}],
     "failing":true,"isStuck":true,"warnings":[{"reason":"FOREIGN_WAIT","message":"m"}],"customStatus":{"done":1},
