@@ -78,11 +78,13 @@ def test_a_run_warns_if_a_missed_event_overtakes_an_operation(app):
         wait_seconds(gap)
     app.deploy("v1")
     for name, (_, text) in DELAYED.items():
-        warnings = runs[name].reaches("completed").get("warnings", [])
+        state = runs[name].reaches("completed")
+        warnings = state.get("warnings", [])
         found = [(it["reason"], str(text) in it["message"]) for it in warnings]
         expected = [("EVENTS_MISSED", True)] * bool(text)
         # These branches have also taken a signal, and lose the race before its work is done.
         expected += [("STEP_NOT_AWAITED", True)] * (name in ("step", "limit"))
+        expected += [("SIGNAL_UNREAD", False)] * ("unread" in state)
         assert found == expected, (name, warnings)
 
 
