@@ -148,6 +148,7 @@ internal static class WorkflowBranchTests
         await Run(node).SignalAsync("item", "milk");
         await node.AdvanceAsync(5 * Day);
         await Run(node).ResultAsync();
-        return await WarningsAsync(node);
+        // Most of the functions do not receive both signals.
+        return string.Concat((await Run(node).StatusAsync()).Warnings.Where(it => it.Reason != "SIGNAL_UNREAD"));
     }
 }

@@ -137,8 +137,8 @@ defmodule Callboard.BranchTest do
 
   test "the loser of a race causes a warning only if it uses the outer handle", %{kit: kit} do
     assert [{"OUTER_HANDLE", _message}] = warnings(kit, "outer")
-    assert warnings(kit, "own", []) == []
-    assert [{"SIGNAL_UNREAD", _message}] = warnings(kit, "own late")
+    assert all_warnings(kit, "own", []) == []
+    assert [{"SIGNAL_UNREAD", _message}] = all_warnings(kit, "own late", ["tea", "milk"])
     assert warnings(kit, "shared") == []
   end
 
@@ -166,8 +166,13 @@ defmodule Callboard.BranchTest do
     assert warnings(kit, "stopped") == []
   end
 
-  # Sends the signals during the function's first sleep, and lets the run complete.
+  # Most of the functions do not receive both signals.
   defp warnings(kit, input, items \\ ["tea", "milk"]) do
+    kit |> all_warnings(input, items) |> List.keydelete("SIGNAL_UNREAD", 0)
+  end
+
+  # Sends the signals during the function's first sleep, and lets the run complete.
+  defp all_warnings(kit, input, items) do
     run = {Flow, input}
     Test.connect(kit)
     {:ok, _started} = Run.start(run, input)

@@ -488,4 +488,4 @@ async def an_unread_signal_that_a_deploy_has_renamed_is_reported(deployed: list[
         await run.result()
         warnings = await warnings_of(run)
     expected = 'SIGNAL_REMOVED: the run has an unread signal "approve"'
-    assert warnings.partition(",")[0] == expected * ("approved" in deployed)
+    assert warnings.startswith(expected if "approved" in deployed else "SIGNAL_UNREAD")

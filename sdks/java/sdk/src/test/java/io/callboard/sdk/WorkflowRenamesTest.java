@@ -84,6 +84,7 @@ class WorkflowRenamesTest {
         .workflow(WorkflowType.of("Quote", String.class, Gift.class).define((wf, input) -> new Gift("tea", true)))
         .workflow(WorkflowType.of("Flow", Object.class, String.class).define((wf, input) -> {
           wf.child("quote", WorkflowType.of("Quote", String.class, result), "");
+          wf.signal(Signal.of("charged", Object.class));
           return wf.signal(GO);
         }));
   }
