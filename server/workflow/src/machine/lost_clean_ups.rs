@@ -23,8 +23,8 @@ use crate::{
 /// Its messages omit the text of an exception, because end users can read warnings.
 const CLEAN_UP_FAILED: &str = "CLEAN_UP_FAILED";
 
-/// The node cannot see which branch makes a request. A branch that receives a result after its stop does not know of that stop,
-/// so the node wakes it alone, and excuses its requests.
+/// The node cannot see which branch makes a request. A branch that receives a result after its stop does not know of that
+/// stop, so the node wakes it alone, and excuses its requests.
 #[derive(Debug, Default)]
 pub(super) struct LostCleanUps {
     /// The prefixes of the scopes that have received the error of their stop. That of a cancelled run is empty.
