@@ -2,7 +2,20 @@
 
 import random
 
-from programs import catch, child, fail, first, limit, note, op, parallel, race, restart, signal
+from programs import (
+    catch,
+    child,
+    fail,
+    first,
+    limit,
+    note,
+    op,
+    parallel,
+    race,
+    restart,
+    signal,
+    status,
+)
 
 #: The concurrency of the limits, which all runs of one group of seeds share.
 LIMITS = {"step": 2, "run": 1}
@@ -60,7 +73,9 @@ class Program:
         return [permit, work, op("release", name)]
 
     def sequence(self, topic, depth):
-        return [self.instruction(topic, depth) for _ in range(self.random.randint(1, 2))]
+        made = [self.instruction(topic, depth) for _ in range(self.random.randint(1, 2))]
+        # The node warns if the branches of a replay set their statuses in another order.
+        return [part for it in made for part in (status(it["name"]), it)]
 
     def instruction(self, topic, depth):
         name = self.name()

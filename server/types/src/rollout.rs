@@ -89,11 +89,11 @@ impl Rollout {
         }
     }
 
-    /// Returns true if the weights assign any actors to this version.
+    /// Returns the percentage of the actors that the weights assign to this version. The versions without a weight share one.
     #[must_use]
-    pub fn has_share(&self, version: &str) -> bool {
-        let has_rest = || self.weights().map(|it| it.1).sum::<u32>() < u32::from(BUCKETS);
-        self.buckets.get(version).map_or_else(has_rest, |held| !held.is_empty())
+    pub fn share(&self, version: &str) -> u32 {
+        let rest = || u32::from(BUCKETS) - self.weights().map(|it| it.1).sum::<u32>();
+        self.buckets.get(version).map_or_else(rest, |held| held.len() as u32)
     }
 
     /// Replaces the weights. Actors move away from a version only if its weight falls.

@@ -126,6 +126,12 @@ impl JsonText {
     pub fn as_str(&self) -> &str {
         self.0.get()
     }
+
+    /// Ignores the order of fields, which an unordered map changes in each process.
+    pub(crate) fn has_same_value(&self, other: &Self) -> bool {
+        let parse = |it: &Self| serde_json::from_str::<serde_json::Value>(it.as_str()).ok();
+        self == other || parse(self) == parse(other)
+    }
 }
 
 impl PartialEq for JsonText {

@@ -24,7 +24,10 @@ pub(super) fn apply(
     let WorkflowRequest { name, request, .. } = asked.request;
     match request {
         Some(Request::CustomStatus(value)) => {
-            return status.set(cx, state, Value(value), asked.json);
+            status.set(cx, state, Value(value), asked.json, tentative.is_empty())?;
+            if !history.is_past_earlier_executions() {
+                status.check_replay(cx, state);
+            }
         }
         Some(Request::Notice(notice))
             if let Some(warning) = conditional_notices::warning_for(&notice.reason) =>
@@ -66,7 +69,7 @@ pub(super) fn abandon(
     (deferred, tentative, host): (&mut Deferred, &mut Tentative, &mut HostLink),
 ) {
     if let Some(unbegun) = deferred.abandon(&request.name, tentative) {
-        host.refuse(cx, &unbegun.request, Stop::Abandoned);
+        host.refuse(cx, unbegun.request.index, &request.name, Stop::Abandoned);
         tentative.abandon_unbegun(&unbegun.request, cx.now.tick);
     }
     tentative.abandon(&request.name, state, history, cx.now.tick);

@@ -28,8 +28,11 @@ pub(super) fn apply(
     history: &History,
     (warning, message): (&str, String),
 ) {
-    // Only the input has been read so far, and other code has written it.
-    if state.operations == 0 && ![0, cx.build].contains(&state.parent_build) {
+    // A parent in another program may send further fields on purpose.
+    let has_other_version =
+        ![0, cx.build].contains(&state.parent_build) && cx.builds.contains(&state.parent_build);
+    // Only the input has been read so far.
+    if state.operations == 0 && has_other_version {
         return warn_with_parents(cx, state, warning, message);
     }
     let mut fingerprint = digest(&[&message]);

@@ -280,7 +280,7 @@ impl Execution {
                 || self.history.get(&request.name).is_some()
                 || is_journal_full(state)
             {
-                return self.host.refuse(cx, request, stop);
+                return self.host.refuse(cx, request.index, &request.name, stop);
             }
             cx.record(request::refusal(request, stop));
             catch_up::place_stops(cx, &self.history);

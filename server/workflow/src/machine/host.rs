@@ -6,8 +6,8 @@
 //! A quick check only establishes that the function has *reacted* to every outcome so far.
 
 use callboard_proto::host::v1::{
-    ForeignWait, WorkflowEmpty, WorkflowIdleCheck, WorkflowRequest, WorkflowResponse,
-    node_frame::Frame, workflow_response::Response,
+    ForeignWait, WorkflowEmpty, WorkflowIdleCheck, WorkflowResponse, node_frame::Frame,
+    workflow_response::Response,
 };
 use callboard_types::Tick;
 
@@ -184,9 +184,9 @@ impl HostLink {
     }
 
     /// Fails an operation that has no entry.
-    pub(super) fn refuse(&mut self, cx: &mut Context<'_>, request: &WorkflowRequest, stop: Stop) {
-        let error = stop.error_of(&request.name).to_proto();
-        self.wake(cx, request.index, Some(Response::Error(error)));
+    pub(super) fn refuse(&mut self, cx: &mut Context<'_>, index: u32, name: &str, stop: Stop) {
+        let error = stop.error_of(name).to_proto();
+        self.wake(cx, index, Some(Response::Error(error)));
     }
 
     /// Sets the field `eager` of the unsent responses. `is_sequential` is true if no operation is in progress.

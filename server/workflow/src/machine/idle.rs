@@ -20,10 +20,10 @@ use crate::{
 
 /// How long an idle function may leave a stored operation unrequested, in milliseconds.
 const STALL_MS: u64 = 500;
-/// A node that always replays does so after one more outcome for each this many operations, which bounds the total cost.
-const OPERATIONS_PER_UNREPLAYED: u32 = 50;
 /// The same if the function has threads that its SDK cannot see.
 const THREAD_STALL_MS: u64 = 15_000;
+/// A node that always replays does so after one more outcome for each this many operations, which bounds the total cost.
+const OPERATIONS_PER_UNREPLAYED: u32 = 50;
 
 /// The first difference from the journal's order, after which the replay ignores that order.
 #[derive(Debug, Default)]

@@ -45,9 +45,7 @@ impl LeftBranches {
         }
         for pending in state.waiting.iter().filter(|it| it.stop.is_none() && !it.is_paused) {
             if let Some(index) = history.take_waiter(&pending.name) {
-                let name = pending.name.clone();
-                let request = WorkflowRequest { index, name, ..WorkflowRequest::default() };
-                host.refuse(cx, &request, Stop::Abandoned);
+                host.refuse(cx, index, &pending.name, Stop::Abandoned);
                 self.are_stopped = true;
                 self.answers_left += ANSWERS_PER_BRANCH;
             }
@@ -85,7 +83,7 @@ impl LeftBranches {
         match &request.request {
             // The loser of a race that the branch is in ends like any other.
             Some(Request::RaceBranch(branch)) => host.answer_race(cx, request.index, branch),
-            _ if kind.is_some() => host.refuse(cx, request, Stop::Abandoned),
+            _ if kind.is_some() => host.refuse(cx, request.index, &request.name, Stop::Abandoned),
             _ => host.respond(cx, request.index, None),
         }
         true

@@ -11,7 +11,7 @@ use super::{
     errors::has_effect,
     history::History,
     lifecycle::{warn, warn_with_parents},
-    request::identify,
+    request::{has_started, identify},
 };
 use crate::{
     context::Context,
@@ -59,8 +59,7 @@ impl LostCleanUps {
         }
         let Some(prefix) = stopped_scope(history, name, request.shielded) else { return };
         let Some((kind, _)) = identify(request) else { return };
-        let has_started = matches!(&request.request, Some(Request::Step(step)) if step.started);
-        let is_refused = !has_started && !name.starts_with(UNDO_PREFIX);
+        let is_refused = !has_started(request) && !name.starts_with(UNDO_PREFIX);
         if is_refused && kind.has_effect() && self.informed.contains(&prefix) {
             let cause = if prefix.is_empty() {
                 "the run was cancelled"

@@ -17,6 +17,11 @@ use crate::{
 
 const NONCE_BYTES_MAX: usize = 64;
 
+/// Returns true for a step that the host has started without waiting for the node.
+pub(super) fn has_started(request: &WorkflowRequest) -> bool {
+    matches!(&request.request, Some(Request::Step(step)) if step.started)
+}
+
 /// Returns the kind and the target of an operation, or `None` for another request.
 pub(super) fn identify(request: &WorkflowRequest) -> Option<(Kind, String)> {
     let target = |call: &CallOperation| {

@@ -122,6 +122,7 @@ fn skip_signal(state: &mut RunState, name: &str) -> Result<Entry, CallError> {
     };
     let wait = state.skippable.remove(at);
     state.idle_at = 0;
+    state.stored_status.build = None;
     Ok(Entry { name: wait.name, from: wait.entry, ..Entry::new(Event::Skipped) })
 }
 

@@ -1,13 +1,11 @@
 //! Decides what happens to the request for an operation, from the journal alone.
 
-use callboard_proto::host::v1::{
-    WorkflowRequest, workflow_request::Request, workflow_response::Response,
-};
+use callboard_proto::host::v1::{WorkflowRequest, workflow_response::Response};
 
 use super::{
     history::History,
     permits,
-    request::{has_capacity, is_journal_full, journal_full, repeated_name},
+    request::{self, has_capacity, is_journal_full, journal_full, repeated_name},
     unclaimed::Unclaimed,
 };
 use crate::{
@@ -43,7 +41,7 @@ pub(super) fn route(
     let name = &request.name;
     let known = history.get(name);
     let refusal = history.refusal(name, request.shielded);
-    let has_started = matches!(&request.request, Some(Request::Step(step)) if step.started);
+    let has_started = request::has_started(request);
     let is_running = has_started || kind == Kind::Step && unclaimed.contains(name);
     match (kind, known) {
         (_, Some(known)) if !known.is_requested => {

@@ -53,12 +53,13 @@ fn a_sender_of_ever_new_fields_does_not_grow_the_state() {
 }
 
 #[test]
-fn a_field_of_the_input_gets_a_warning_if_the_parent_has_other_code() {
-    for (build, expected) in [(7, 0), (8, 1)] {
+fn a_field_of_the_input_gets_a_warning_if_the_parent_has_another_version_of_the_program() {
+    for (build, builds, expected) in [(7, &[7, 8][..], 0), (8, &[7, 8], 1), (8, &[8], 0)] {
         let started = Fixture::start();
         let mut state = serde_json::json!(started.run.state());
         state["parentBuild"] = 7.into();
         let mut flow = Fixture::load(&state.to_string(), started.journal).deployed(build);
+        flow.builds = builds;
         ignore(&mut flow, "discount");
         assert_eq!(warnings(&flow).len(), expected);
     }

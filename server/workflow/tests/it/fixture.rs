@@ -14,6 +14,8 @@ pub(crate) struct Fixture {
     stored: RunState,
     elapsed_ms: u64,
     build: u32,
+    /// The builds of the connected hosts.
+    pub(crate) builds: &'static [u32],
     names: Vec<String>,
     check: u32,
     /// True if the host answers quick checks at once, as if the function had nothing more to request.
@@ -75,6 +77,7 @@ impl Fixture {
             stored,
             elapsed_ms: 0,
             build,
+            builds: &[],
             names: Vec::new(),
             check: 0,
             is_prompt: true,
@@ -121,7 +124,7 @@ impl Fixture {
     }
 
     pub(crate) fn apply(&mut self, input: impl FnOnce(&mut Run, &mut Context<'_>)) -> Responses {
-        let mut cx = Context { build: self.build, ..context(self.elapsed_ms) };
+        let mut cx = Context { build: self.build, builds: self.builds, ..context(self.elapsed_ms) };
         input(&mut self.run, &mut cx);
         self.run.advance(&mut cx);
         if cx.changes.needs_commit() {

@@ -3,6 +3,7 @@
 
 mod attempts;
 mod conditional_notices;
+mod custom_status;
 mod fixture;
 mod formats;
 mod lag;

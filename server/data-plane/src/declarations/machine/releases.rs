@@ -28,12 +28,6 @@ impl Traffic<'_> {
         self.0.weights().find(|(name, _)| *name == version).map(|(_, weight)| weight)
     }
 
-    /// Returns the percentage of the actors that the version's group runs.
-    fn share(self, version: &str) -> u32 {
-        let rest = || ALL_PERCENT - self.0.weights().map(|(_, weight)| weight).sum::<u32>();
-        self.weight(version).unwrap_or_else(rest)
-    }
-
     /// Returns true if an operator has given this version actors.
     pub(super) fn names(self, version: &str) -> bool {
         self.weight(version) > Some(0) || self.0.pins().iter().any(|(_, to)| to == version)
@@ -41,7 +35,7 @@ impl Traffic<'_> {
 
     /// Returns true if the rollout assigns any actors to hosts of this version.
     pub(super) fn reaches(self, version: &str) -> bool {
-        self.share(version) > 0 || self.names(version)
+        self.0.share(version) > 0 || self.names(version)
     }
 
     /// Returns true if the active release has no actors, and is not merely waiting for the first host of its successor.
@@ -116,7 +110,7 @@ pub(super) fn choose_active(
     node: NodeId,
 ) -> bool {
     let active = deployment.active_release().map(|release| release.version.as_str());
-    let active_share = active.map_or(0, |version| traffic.share(version));
+    let active_share = active.map_or(0, |version| traffic.0.share(version));
     let is_same_group = |release: &Release| {
         active.map(|it| traffic.group(it)) == Some(traffic.group(&release.version))
     };
@@ -125,14 +119,14 @@ pub(super) fn choose_active(
     let newest_first = deployment.releases.iter().rev().filter(|release| !release.is_retired);
     let newest_of_groups = newest_first.filter(|it| groups.insert(traffic.group(&it.version)));
     let qualified = newest_of_groups.filter(|release| {
-        let share = traffic.share(&release.version);
+        let share = traffic.0.share(&release.version);
         let takes_over = share > ALL_PERCENT / 2 || is_same_group(release) || active_share == 0;
         share > 0 && takes_over
     });
     let mut qualified: Vec<&Release> = qualified.collect();
     // Of equal shares, the older release wins.
     qualified.reverse();
-    let best = qualified.into_iter().min_by_key(|it| Reverse(traffic.share(&it.version)));
+    let best = qualified.into_iter().min_by_key(|it| Reverse(traffic.0.share(&it.version)));
     let Some(best) = best.filter(|release| release.nodes.contains(&node)) else { return false };
     let is_earlier =
         deployment.rank(best.id) < deployment.active.and_then(|id| deployment.rank(id));

@@ -95,7 +95,7 @@ pub(super) fn reserve(
     let is_pinned = matches!(assignment, Assignment::Pinned(_));
     let is_like_parent = |offer: &HostOffer| {
         let info = &offer.link.info;
-        takes_turns(offer) && info.build == wanted.parent_build && rollout.has_share(&info.version)
+        takes_turns(offer) && info.build == wanted.parent_build && rollout.share(&info.version) > 0
     };
     let follows_parent =
         wanted.parent_build != 0 && !is_pinned && offers.iter().any(|it| is_like_parent(it));
