@@ -1,7 +1,11 @@
 package callboard_test
 
 import (
+	"encoding/json"
 	"fmt"
+	"math/big"
+	"net"
+	"net/netip"
 	"testing"
 	"time"
 
@@ -86,4 +90,54 @@ func TestARejectedCheckpointWarns(t *testing.T) {
 	})
 	runResult(t, node)
 	failsWith(t, warnings(t, node), `FIELD_NOT_STORED the checkpoint of the step "copy" was not stored`)
+}
+
+// wholeEuros drops the cents in JSON.
+type wholeEuros struct{ cents int }
+
+func (e wholeEuros) MarshalJSON() ([]byte, error) { return json.Marshal(e.cents / 100) }
+
+func (e *wholeEuros) UnmarshalJSON(data []byte) error {
+	err := json.Unmarshal(data, &e.cents)
+	e.cents *= 100
+	return err
+}
+
+func TestOnlyAResultThatItsOwnMethodsChangeWarns(t *testing.T) {
+	type invoice struct {
+		Lines  map[string][]*wholeEuros
+		Due    time.Time
+		Share  *big.Rat
+		Rate   *big.Float
+		Sender net.IP
+		Peer   netip.Addr
+		Raw    json.RawMessage
+	}
+	node := startRun(t, callboardtest.Options{}, func(wf *workflow, _ string) (string, error) {
+		for _, cents := range []int{200, 199} {
+			_, _ = callboard.Step(wf, fmt.Sprint(cents), func(*stepContext) (invoice, error) {
+				return invoice{
+					map[string][]*wholeEuros{"tea": {nil, {cents}}}, time.Now(), big.NewRat(1, 3), big.NewFloat(0.5).SetPrec(64),
+					net.IPv4(10, 0, 0, 1).To4(), netip.MustParseAddr("::1"), json.RawMessage(`{"a": 1}`),
+				}, nil
+			})
+		}
+		return "", nil
+	})
+	runResult(t, node)
+	failsWith(t, warnings(t, node), `FIELD_NOT_STORED the result of the step "199" has a callboard_test.wholeEuros`)
+}
+
+func TestAStepWithoutAResultWarnsIfItChangesItsArgument(t *testing.T) {
+	node := startRun(t, callboardtest.Options{}, func(wf *workflow, _ string) (string, error) {
+		for _, path := range []string{"old", "new"} {
+			_, _ = callboard.StepWithArgument(wf, path, &parcel{Path: "old"}, callboard.StepOptions[none]{}, func(_ *stepContext, it *parcel) (none, error) {
+				it.Path = path
+				return none{}, nil
+			})
+		}
+		return "", nil
+	})
+	runResult(t, node)
+	failsWith(t, warnings(t, node), `ARGUMENTS_CHANGED the step "new" has changed its copy`)
 }

@@ -363,7 +363,15 @@ type review struct {
 
 func inspect(*stepContext) (review, error) { return review{Allowed: []string{}}, nil }
 
+func tryOnce[T any](wf *workflow, body func(*stepContext) (T, error)) (T, error) {
+	return callboard.StepWith(wf, "try", callboard.StepOptions[T]{Retry: callboard.RetryPolicy{Attempts: 1}}, body)
+}
+
 var testsOfOutcomes = map[string]sourceCase{
+	"a helper's error and ==": {"ERROR_NOT_RESTORED the test for errGone at", func(wf *workflow, _ basket) error {
+		_, err := tryOnce(wf, findNothing)
+		return send(wf, "report", err == errGone)
+	}},
 	"an error and ==": {"ERROR_NOT_RESTORED the test for errGone at", func(wf *workflow, _ basket) error {
 		if _, err := callboard.StepWith(wf, "find", once, findNothing); err == errGone {
 			return err

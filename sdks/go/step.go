@@ -84,14 +84,27 @@ func StepWithArgument[A, T any](wf *Workflow, name string, argument A, o StepOpt
 	}
 	// The body runs later, and not in a replay, so it must not share a mutable value with the function.
 	argument = deepcopy.Of(argument)
+	hasChanged := func(value A) bool {
+		after, _ := encodeArgument(value)
+		return !bytes.Equal(after.Data, payload.Data)
+	}
 	return runStep(wf, name, payload, o, func(ctx *StepContext) (T, error) {
 		defer func() {
-			if after, _ := encodeArgument(argument); !bytes.Equal(after.Data, payload.Data) {
+			if hasChanged(argument) {
 				wf.execution.warn(branches.ArgumentsChanged, fmt.Sprintf("a part of the argument of the step %q cannot be copied, and has "+
 					"changed during the step, which a replay does not run; return the new value from the step", wf.prefix+name))
 			}
 		}()
-		return body(ctx, deepcopy.Of(argument))
+		copied := deepcopy.Of(argument)
+		result, err := body(ctx, copied)
+		switch any(result).(type) {
+		case nil, None, bool: // a step with another result may have used its copy to compute that
+			if err == nil && hasChanged(copied) {
+				wf.execution.warn(branches.ArgumentsChanged, fmt.Sprintf("the step %q has changed its copy of the argument, which the "+
+					"function does not see; return the value from the step", wf.prefix+name))
+			}
+		}
+		return result, err
 	})
 }
 

@@ -160,11 +160,11 @@ func describeStoredLoss(payload *Payload, value reflect.Value) string {
 	if !value.IsValid() || mediaType(payload) != mediaJSON {
 		return ""
 	}
-	return describeLoss(value)
+	return describeLoss(value, payload.Data)
 }
 
-func describeLoss(value reflect.Value) string {
-	return cmp.Or(exactjson.DescribeLoss(value), exactjson.DescribeExclusion(value))
+func describeLoss(value reflect.Value, data []byte) string {
+	return cmp.Or(exactjson.DescribeLoss(value), exactjson.DescribeExclusion(value), exactjson.DescribeChange(value, data))
 }
 
 // reportLoss warns if the receiver of an input or a result will get another value. Any caller can start a run and read
@@ -173,7 +173,7 @@ func (x *execution) reportLoss(reason, subject string, payload *Payload, value r
 	if !value.IsValid() || payload.GetContentType() != mediaJSON || value.Type() == reflect.TypeFor[*Payload]() {
 		return
 	}
-	if loss := describeLoss(value); loss != "" {
+	if loss := describeLoss(value, payload.Data); loss != "" {
 		x.warn(reason, subject+" "+loss)
 	} else if zone := exactjson.LostZone(payload.Data, value.Interface()); zone != "" {
 		x.warn(reason, fmt.Sprintf("%s loses the location %s of a time, except for its offset; send the time in UTC, and "+

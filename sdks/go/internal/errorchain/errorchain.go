@@ -14,6 +14,7 @@ import (
 	"os"
 	"reflect"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -23,6 +24,7 @@ const textBytesMax = 1 << 10
 var sentinels = []error{
 	context.Canceled, context.DeadlineExceeded, errors.ErrUnsupported, io.EOF, io.ErrUnexpectedEOF, net.ErrClosed,
 	fs.ErrClosed, fs.ErrExist, fs.ErrInvalid, fs.ErrNotExist, fs.ErrPermission, os.ErrDeadlineExceeded,
+	strconv.ErrRange, strconv.ErrSyntax,
 }
 
 // link is one error of a tree. It refers to other links by their index, which is absent for nil.

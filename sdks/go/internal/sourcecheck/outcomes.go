@@ -15,6 +15,34 @@ import (
 // storesOutcome has the operations whose value and error are read back from the journal.
 var storesOutcome = []string{"Step", "StepWith", "StepWithArgument", "Call"}
 
+// helperDepthMax limits the nested helpers through which an operation's outcome is traced, which also ends a recursion.
+const helperDepthMax = 4
+
+// returnedOperation is like sdkFunction, but also looks into a helper that only returns the outcome of an operation.
+func (p *program) returnedOperation(e ast.Expr, depth int) string {
+	call, isCall := e.(*ast.CallExpr)
+	if name := p.sdkFunction(e); name != "" || !isCall || depth == 0 {
+		return name
+	}
+	helper := p.declarations[p.target(call)]
+	if helper == nil {
+		return ""
+	}
+	var returns []*ast.ReturnStmt
+	ast.Inspect(helper.Body, func(node ast.Node) bool {
+		if statement, ok := node.(*ast.ReturnStmt); ok {
+			returns = append(returns, statement)
+		}
+		_, isLiteral := node.(*ast.FuncLit)
+		return !isLiteral
+	})
+	// Another return statement could have the error that its caller tests for.
+	if len(returns) != 1 || len(returns[0].Results) != 1 {
+		return ""
+	}
+	return p.returnedOperation(returns[0].Results[0], depth-1)
+}
+
 // outcomes finds the tests of an operation's value or error that its stored copy cannot pass.
 type outcomes struct {
 	f *function
@@ -33,7 +61,7 @@ func checkOutcomes(f *function) []Finding {
 func (o *outcomes) visit(node ast.Node) {
 	for _, it := range assignmentsOf(node) {
 		if variable := o.f.variable(it.target); variable != nil {
-			o.operations[variable] = o.f.sdkFunction(it.value)
+			o.operations[variable] = o.f.returnedOperation(it.value, helperDepthMax)
 		} else if it.value != it.target { // the value is no longer only the stored one
 			delete(o.operations, o.f.owner(it.target))
 		}
