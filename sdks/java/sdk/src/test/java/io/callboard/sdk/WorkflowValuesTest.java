@@ -11,6 +11,7 @@ import com.fasterxml.jackson.annotation.JsonInclude;
 import io.callboard.sdk.support.HostLog;
 import io.callboard.sdk.support.RealNode;
 import io.callboard.sdk.testkit.TestNode;
+import java.math.BigDecimal;
 import java.time.Duration;
 import java.time.Month;
 import java.util.ArrayList;
@@ -92,6 +93,20 @@ class WorkflowValuesTest {
     });
     run.result();
     assertEquals("the result of the step \"ann\" has lost the field User.hash", run.status().warnings().get(0).message().split(",")[0]);
+  }
+
+  record Priced(long id, BigDecimal net, Map<String, Object> extra) {}
+
+  @Test
+  void onlyANumberThatChangesItsClassWarns() {
+    var run = start((wf, input) -> {
+      wf.step("plain", Priced.class, step -> new Priced(5, BigDecimal.TEN, Map.of("a", 1, "b", 0.5, "c", Long.MAX_VALUE)));
+      wf.step("decimal", Priced.class, step -> new Priced(5, BigDecimal.TEN, Map.of("eur", new BigDecimal("19.90"))));
+      return "";
+    });
+    run.result();
+    String expected = "a BigDecimal in the result of the step \"decimal\" is read back with the class Double";
+    assertEquals(expected, run.status().warnings().get(0).message().split(";")[0]);
   }
 
   record Headers(TreeMap<String, String> byName) {}

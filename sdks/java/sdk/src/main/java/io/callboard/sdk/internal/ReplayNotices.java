@@ -102,6 +102,11 @@ final class ReplayNotices {
     send(isRunResult ? "RESULT_NOT_STORED" : "FIELD_NOT_STORED", finding + "; use a type that includes the field, or make it transient", false);
   }
 
+  void numberConverted(String subject, Number was, Number is, boolean isRunResult) {
+    String finding = "a " + was.getClass().getSimpleName() + " in " + subject + " is read back with the class " + is.getClass().getSimpleName();
+    send(isRunResult ? "RESULT_NOT_STORED" : "FIELD_NOT_STORED", finding + "; declare its class instead of Object or Number", false);
+  }
+
   /** Omits the exception, which may quote the result, because callers can read notices. */
   void resultNotRestored(String step) {
     String finding = "the stored result of the step \"" + step + "\" does not fit its type (see the host's log)";

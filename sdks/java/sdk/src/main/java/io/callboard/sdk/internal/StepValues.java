@@ -62,7 +62,7 @@ public final class StepValues {
     JsonCodec<Object> codec = isGeneric ? ANY : new JsonCodec<>(ExactJson.MAPPER, ExactJson.MAPPER.constructType(checkpoint.getClass()));
     List<String> lost = new ArrayList<>();
     try {
-      ContainerProperties.report(checkpoint, isGeneric ? codec.decode(payload) : codec.readBack(checkpoint, payload), lost::add, lost::add);
+      ContainerProperties.report(checkpoint, isGeneric ? codec.decode(payload) : codec.readBack(checkpoint, payload), lost::add, lost::add, (_, _) -> {});
     } catch (RuntimeException differs) {
       return false;
     }

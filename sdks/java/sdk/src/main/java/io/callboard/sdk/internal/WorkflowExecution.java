@@ -323,7 +323,8 @@ public final class WorkflowExecution {
         value,
         decoded,
         lost -> requests.scheduler.locked(() -> requests.notices.collectionNotStored(subject, lost, isRunResult)),
-        field -> requests.scheduler.locked(() -> requests.notices.fieldExcluded(subject, field, isRunResult)));
+        field -> requests.scheduler.locked(() -> requests.notices.fieldExcluded(subject, field, isRunResult)),
+        (was, is) -> requests.scheduler.locked(() -> requests.notices.numberConverted(subject, was, is, isRunResult)));
   }
 
   /** Throws if the current thread runs the body of a step. */

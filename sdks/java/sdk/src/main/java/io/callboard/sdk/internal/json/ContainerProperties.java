@@ -39,7 +39,12 @@ public final class ContainerProperties {
   /** Receives the name of a field whose value an annotation has excluded. */
   private final Consumer<String> onExcluded;
 
-  private ContainerProperties(boolean checksNaturalOrder, BiConsumer<String, String> onLost, Consumer<String> onExcluded) {
+  /** Receives a number that is declared as Object or Number, and its decoded copy of another class. */
+  private final BiConsumer<Number, Number> onConverted;
+
+  private ContainerProperties(
+      boolean checksNaturalOrder, BiConsumer<String, String> onLost, Consumer<String> onExcluded, BiConsumer<Number, Number> onConverted) {
+    this.onConverted = onConverted;
     this.onExcluded = onExcluded;
     this.checksNaturalOrder = checksNaturalOrder;
     this.onLost = onLost;
@@ -53,17 +58,23 @@ public final class ContainerProperties {
   static void check(Object was, Object is) {
     new ContainerProperties(false, (path, lost) -> {
       throw new InvalidValueException(path, "the collection would be decoded without its " + lost + REMEDY, null);
-    }, _ -> {}).compare(was, is, "");
+    }, _ -> {}, (_, _) -> {}).compare(was, is, "");
   }
 
   /** Like {@link #check}, but passes on the name of each lost property, and of each excluded field that had a value. */
-  public static void report(Object was, Object is, Consumer<String> onLost, Consumer<String> onExcluded) {
-    new ContainerProperties(true, (path, lost) -> onLost.accept(lost), onExcluded).compare(was, is, "");
+  public static void report(Object was, Object is, Consumer<String> onLost, Consumer<String> onExcluded, BiConsumer<Number, Number> onConverted) {
+    new ContainerProperties(true, (path, lost) -> onLost.accept(lost), onExcluded, onConverted).compare(was, is, "");
   }
 
   /** Finds the collections in the decoded copy {@code is} that have lost a property of the original {@code was}. */
   private void compare(Object was, Object is, String path) {
     if (isScalar(was) || is == null || was == is) {
+      return;
+    }
+    if (was instanceof Number number) {
+      if (is instanceof Number other && number.getClass() != other.getClass()) {
+        onConverted.accept(number, other);
+      }
       return;
     }
     String lost = lost(was, is);
@@ -119,8 +130,9 @@ public final class ContainerProperties {
     }
   }
 
+  /** Returns true for a value that JSON keeps, whatever its declared type. */
   private static boolean isScalar(Object value) {
-    return value == null || value instanceof String || value instanceof Number || value instanceof Boolean || value instanceof Enum<?>;
+    return value == null || value instanceof String || value instanceof Integer || value instanceof Double || value instanceof Boolean || value instanceof Enum<?>;
   }
 
   /** Returns the name of the lost property, or null if none is lost. */

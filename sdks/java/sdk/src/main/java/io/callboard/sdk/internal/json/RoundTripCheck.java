@@ -10,6 +10,7 @@ import java.lang.reflect.Modifier;
 import java.math.BigDecimal;
 import java.nio.file.Path;
 import java.util.ArrayList;
+import java.util.Arrays;
 import java.util.Collection;
 import java.util.Collections;
 import java.util.IdentityHashMap;
@@ -247,16 +248,20 @@ final class RoundTripCheck {
     } else if (is instanceof Collection || is instanceof JsonNode || is.getClass().isArray()) {
       back = "would be decoded with another value: make the type's constructor accept the value that its accessor returns";
     } else {
-      back = "would be decoded as " + shown(is) + " instead of " + shown(was)
+      int differsAt = Arrays.mismatch(String.valueOf(was).toCharArray(), is.toString().toCharArray());
+      back = "would be decoded as " + shown(is, differsAt) + " instead of " + shown(was, differsAt)
           + ": check that its JSON format includes the whole value,"
           + " and that its constructor or setter does not change the value";
     }
     return new InvalidValueException(path, named(was) + " " + back, null);
   }
 
-  private static String shown(Object value) {
+  /** Returns a part of the value's text that includes the given position. */
+  private static String shown(Object value, int position) {
     String text = String.valueOf(value);
-    return text.length() <= SHOWN_CHARS_MAX ? text : text.substring(0, SHOWN_CHARS_MAX) + "...";
+    int start = position < SHOWN_CHARS_MAX ? 0 : position - SHOWN_CHARS_MAX / 2;
+    int end = Math.min(text.length(), start + SHOWN_CHARS_MAX);
+    return (start > 0 ? "..." : "") + text.substring(start, end) + (end < text.length() ? "..." : "");
   }
 
   private static String named(Object value) {
