@@ -487,5 +487,8 @@ async def an_unread_signal_that_a_deploy_has_renamed_is_reported(deployed: list[
         await run.signal("go")
         await run.result()
         warnings = await warnings_of(run)
-    expected = 'SIGNAL_REMOVED: the run has an unread signal "approve"'
-    assert warnings.startswith(expected if "approved" in deployed else "SIGNAL_UNREAD")
+    removed = 'SIGNAL_REMOVED: the run has an unread signal "approve"'
+    assert (removed in warnings) == ("approved" in deployed)
+    assert (
+        'SIGNAL_UNREAD: the function has returned without receiving a signal "approve"' in warnings
+    )

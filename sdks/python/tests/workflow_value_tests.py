@@ -3,8 +3,9 @@
 import enum
 import itertools
 from collections import OrderedDict, defaultdict, deque
+from collections.abc import Mapping
 from dataclasses import dataclass, field
-from datetime import UTC, date, datetime
+from datetime import UTC, date, datetime, timedelta, timezone
 from decimal import Decimal
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -66,10 +67,12 @@ class GatewayError(ConnectionError):
 
 
 RECEIPT = Receipt(Decimal("0.10"), Duration(seconds=3))
+NOON_IN_CET = datetime(2030, 1, 2, 12, tzinfo=timezone(timedelta(hours=1), "CET"))
 VALUES: list[Any] = [
     *(RECEIPT, User(id=UUID(int=1)), datetime(2030, 1, 2, tzinfo=UTC), UUID(int=2)),
     *(Color.RED, Point(1, Decimal(2)), (1, "a"), (), {1, 2}, {3: b"x"}, {"a": [Color.RED, None]}),
     *(deque([1, Decimal(2)], maxlen=2), {"a": [OrderedDict(b=1, a=2)]}),
+    *(frozendict(a=Decimal(1)), frozendict({1: "a"}), NOON_IN_CET),
     *(Duration(), [Duration(seconds=1)], None, {"$pythonTypes": "os:system", "value": "x"}),
 ]
 
@@ -325,6 +328,8 @@ async def a_result_keeps_what_its_json_lacks() -> None:
 
     cases: list[Any] = [
         *((datetime, at), (Path, Path("a/b")), (tuple[datetime, int], (at, 1))),
+        *((Mapping[str, int], frozendict(a=1)), (frozendict[str, int], frozendict(a=1))),
+        (list[datetime], [NOON_IN_CET]),
         *((dict[str, list[int]], defaultdict(list, a=[1])), (list[Patch], patches)),
     ]
 

@@ -161,7 +161,7 @@ def _map_maker(
     """
     if origin is defaultdict:
         return lambda found: defaultdict(empty(converter_for, value_kind), found)
-    return origin if origin in (Counter, OrderedDict) else None
+    return origin if origin in (Counter, OrderedDict, frozendict) else None
 
 
 def empty(converter_for: Resolver, kind: Any) -> Callable[[], Any] | None:

@@ -79,6 +79,8 @@ def _replace_sets(value: Any, seen: dict[int, object]) -> Any:
         return _SortedSet(items) if kind is set else _SortedFrozenSet(items)
     if kind is tuple or (isinstance(value, tuple) and hasattr(kind, "_fields")):
         return tuple.__new__(kind, [_replace_sets(item, seen) for item in value])
+    if kind is frozendict:
+        return frozendict({key: _replace_sets(item, seen) for key, item in value.items()})
     # A constructor may have linked a record to its parent.
     seen[id(value)] = value
     if isinstance(value, (list, deque, dict)):

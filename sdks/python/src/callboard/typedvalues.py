@@ -13,7 +13,7 @@ import functools
 import itertools
 from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Callable, Mapping
-from datetime import datetime
+from datetime import datetime, timezone
 from pathlib import PurePath
 from typing import Any
 from zoneinfo import ZoneInfo
@@ -31,10 +31,11 @@ from .sortedsets import with_stable_order
 
 _MESSAGE = "message "
 _ZONE = "zone "
+_NAMED_OFFSET = "offset "
 _DEFAULTDICT = "defaultdict "
 _BOUNDED_DEQUE = "deque "
 _SEQUENCES = (list, tuple, set, frozenset, deque)
-_MAPPINGS = (Counter, OrderedDict, dict)
+_MAPPINGS = (Counter, OrderedDict, dict, frozendict)
 #: The factories that a defaultdict keeps. A journal must not be able to name any other code.
 _FACTORIES = {kind.__name__: kind for kind in (*_SEQUENCES, *_MAPPINGS, *SCALARS)}
 
@@ -52,6 +53,8 @@ def split(value: Any, *, sort: bool = False) -> tuple[Any, Any]:
         return value.to_proto().message if isinstance(value, CallError) else kind.__name__, None
     if not is_registered(kind) and (zone := valuedetails.zone_of(value)):
         return SCALARS[datetime].write(value), _ZONE + zone
+    if not is_registered(kind) and (name := valuedetails.offset_name_of(value)):
+        return SCALARS[datetime].write(value), _NAMED_OFFSET + name
     if _has_own_encoding(kind):
         return _split_encoded(value, sort)
     if isinstance(value, PurePath):
@@ -184,6 +187,9 @@ def _join(plain: Any, types: Any, find: Callable[[str], Any]) -> Any:
         return valuedetails.restore(_join(plain, name, find), details[0], join)
     if name.startswith(_ZONE):
         return SCALARS[datetime].read(plain).astimezone(ZoneInfo(name.removeprefix(_ZONE)))
+    if name.startswith(_NAMED_OFFSET):
+        moment = SCALARS[datetime].read(plain)
+        return moment.replace(tzinfo=timezone(moment.utcoffset(), name.removeprefix(_NAMED_OFFSET)))
     if name.startswith(_DEFAULTDICT):
         return defaultdict(_FACTORIES[name.removeprefix(_DEFAULTDICT)], _join(plain, parts, find))
     if name.startswith(_BOUNDED_DEQUE):

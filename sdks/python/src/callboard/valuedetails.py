@@ -8,7 +8,7 @@ import dataclasses
 import functools
 from collections import deque
 from collections.abc import Callable
-from datetime import date, datetime, timedelta
+from datetime import date, datetime, timedelta, timezone
 from decimal import Decimal
 from typing import Any
 from zoneinfo import ZoneInfo
@@ -29,6 +29,14 @@ def zone_of(value: object) -> str | None:
     return zone.key if isinstance(zone, ZoneInfo) else None
 
 
+def offset_name_of(value: object) -> str | None:
+    """Returns a name such as "CET", which `astimezone()` gives to a fixed offset."""
+    if not isinstance(value, datetime) or not isinstance(zone := value.tzinfo, timezone):
+        return None
+    name = zone.tzname(None)
+    return None if name == timezone(zone.utcoffset(None)).tzname(None) else name
+
+
 def find(
     value: Any,
     decoded: Any,
@@ -43,7 +51,9 @@ def find(
     """
     is_plain = value is None or type(value) in (str, int, float, bool)
     is_lost = not is_plain and (
-        zone_of(value) != zone_of(decoded) or _has_lost_type(value, decoded, in_model)
+        zone_of(value) != zone_of(decoded)
+        or offset_name_of(value) != offset_name_of(decoded)
+        or _has_lost_type(value, decoded, in_model)
     )
     if is_lost or (in_model and _has_changed(value, decoded)):
         try:
