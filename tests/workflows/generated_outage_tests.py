@@ -101,8 +101,13 @@ def observed(run):
     lines = [f"{it['name']}: {json.dumps(it['value'])}" for it in last]
     # An outage does change the times that a function reads, and when it ends.
     # The warning for an overtaken signal compares the times at which waits began.
-    expected = re.compile("has read a time|has overtaken the end|returned without")
-    warnings = [it for it in state.get("warnings", []) if not expected.search(it["message"])]
+    expected = re.compile("has read a time|has overtaken the end")
+    warnings = [
+        it
+        for it in state.get("warnings", [])
+        if not expected.search(it["message"])
+        and it["reason"] not in ("SIGNAL_OVERTAKEN", "SIGNAL_UNREAD")
+    ]
     return [f"warnings: {warnings}", *(re.sub(r"\d{13}", "TIME", it) for it in lines)]
 
 

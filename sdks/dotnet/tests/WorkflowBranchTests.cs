@@ -148,7 +148,8 @@ internal static class WorkflowBranchTests
         await Run(node).SignalAsync("item", "milk");
         await node.AdvanceAsync(5 * Day);
         await Run(node).ResultAsync();
-        // Most of the functions do not receive both signals.
-        return string.Concat((await Run(node).StatusAsync()).Warnings.Where(it => it.Reason != "SIGNAL_UNREAD"));
+        var status = await Run(node).StatusAsync();
+        Equal(status.UnreadSignals.Count > 0, status.Warnings.Any(it => it.Reason == "SIGNAL_UNREAD"));
+        return string.Concat(status.Warnings.Where(it => it.Reason != "SIGNAL_UNREAD"));
     }
 }

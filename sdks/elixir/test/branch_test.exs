@@ -166,9 +166,12 @@ defmodule Callboard.BranchTest do
     assert warnings(kit, "stopped") == []
   end
 
-  # Most of the functions do not receive both signals.
+  # Checks the warning for unread signals, and returns the others.
   defp warnings(kit, input, items \\ ["tea", "milk"]) do
-    kit |> all_warnings(input, items) |> List.keydelete("SIGNAL_UNREAD", 0)
+    all = all_warnings(kit, input, items)
+    unread = Callboard.call!({Flow, input}, :status)["unreadSignals"]
+    assert List.keymember?(all, "SIGNAL_UNREAD", 0) == (unread != %{})
+    List.keydelete(all, "SIGNAL_UNREAD", 0)
   end
 
   # Sends the signals during the function's first sleep, and lets the run complete.
