@@ -284,6 +284,25 @@ for (const [name, [run, warning]] of Object.entries(FUNCTIONS)) {
   });
 }
 
+const save = (decision: { readonly value: unknown } | undefined): unknown => decision?.value;
+const DECISIONS: [string, (wf: Workflow, decision: { readonly value: unknown } | undefined) => unknown, RegExp][] = [
+  ["tests it for truth", (wf, decision) => decision && wf.step("pay", () => 1), /^SIGNAL_VALUE_IGNORED: The signal "approve" had the value false/],
+  ["reads it later", (wf, decision) => wf.step("notify", () => 1).then(() => decision?.value), /^$/],
+  ["reads it in a step", (wf, decision) => wf.step("save", () => save(decision)), /^$/],
+];
+
+for (const [name, decide, warning] of DECISIONS) {
+  test(`a function that receives false and ${name} warns with ${warning}`, async () => {
+    const flow = defineWorkflow({ name: "Flow", run: async (wf) => decide(wf, await wf.signal("approve", { timeout: "1d" })) });
+    await node.deploy([], [flow]);
+    const handle = node.client.workflow(flow, randomUUID());
+    await handle.start(undefined);
+    await handle.signal("approve", false);
+    await handle.result();
+    assert.match(await warningsOf(handle), warning);
+  });
+}
+
 test("a step that assigns a variable gets its warning without a replay", async (t) => {
   const [run, warning] = FUNCTIONS["a variable that the step assigns"]!;
   const flow = defineWorkflow({ name: "Flow", run });

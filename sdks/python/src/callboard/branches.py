@@ -13,6 +13,7 @@ from typing import Any, Protocol
 
 from . import foreignwaits, skippedcleanups
 from .codemonitor import RUNNING, Monitor
+from .falsesignals import FalseSignals
 from .foreignwaits import TOLERATED, ForeignWait
 from .losers import BranchTask, current_branch, mark_lost
 from .ownobjects import OwnObjects
@@ -61,6 +62,7 @@ class Branches:
         self.receivers = Receivers()
         self.own_objects = OwnObjects(find_shared_roots)
         self.unawaited = UnawaitedOperations()
+        self.false_signals = FalseSignals()
         #: The errors of shielded operations that have ended the losers of `wf.race`.
         self.failed_cleanups: list[BaseException] = []
         self._observer: Observer | None = observer
@@ -126,6 +128,15 @@ class Branches:
         for task in (*self._failed, *self._tasks):
             if (error := task.unread_exception()) is not None:
                 self._warn("UNREAD_EXCEPTION", describe_unread(error))
+
+    def report_unread_value(self) -> None:
+        """Warns of a signal with the value False that the function has not read."""
+        self._warn("SIGNAL_VALUE_IGNORED", self.false_signals.describe_unread())
+
+    def report_compared_signal(self) -> None:
+        """Warns of a comparison that is never true."""
+        finding = "the function compares the result of wf.signal with a plain value"
+        self._warn("SIGNAL_VALUE_IGNORED", f"{finding}; compare its attribute `value`")
 
     def report_unread_failures(self) -> None:
         """Warns of an operation's error or an ActorError that the function ends without reading."""

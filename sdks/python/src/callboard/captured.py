@@ -40,7 +40,7 @@ def describe(
 def _describe(
     step: str, body: object, ownership: Callable[[], Ownership], own_objects: OwnObjects
 ) -> str:
-    variables = _variables(body)
+    variables = variables_of(body)
     cells = cells_of(body)
     receiver = _receiver(body)
     layouts: list[list[str]] = []
@@ -82,7 +82,8 @@ def cells_of(body: Any) -> dict[str, CellType]:
     return dict(zip(body.__code__.co_freevars, body.__closure__ or (), strict=True))
 
 
-def _variables(body: Any) -> dict[Any, object]:
+def variables_of(body: Any) -> dict[Any, object]:
+    """Returns the values that a function of the application captures, or that a partial holds."""
     if isinstance(body, functools.partial):
         return {**dict(enumerate(body.args)), **body.keywords}
     if not is_own_function(body):

@@ -83,6 +83,7 @@ class Execution:
         self._branches = Branches(self)
         self.own_objects = self._branches.own_objects
         self.unawaited = self._branches.unawaited
+        self.false_signals = self._branches.false_signals
         self.failed_cleanups = self._branches.failed_cleanups
         self._context = outside()
         self._warnings: set[str] = set()
@@ -294,6 +295,7 @@ class Execution:
         if _is_normal_end(request):
             self._has_returned = True
             self._branches.report_skipped_cleanups()
+            self._branches.report_unread_value()
             self._branches.report_unread_failures()
         if kind in ("signal", "finish", "restart") and (
             unread := self._signals.describe_unread(request.signal.signal)

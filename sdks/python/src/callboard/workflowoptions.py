@@ -1,9 +1,11 @@
 """The options and results of a workflow's operations."""
 
 from dataclasses import dataclass, field
-from typing import Any, Generic, TypedDict, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, TypedDict, TypeVar
 
+from .branches import OWNER
 from .definition import RetryPolicy
+from .falsesignals import IS_READ
 from .protocol.callboard.host.v1 import workflow_pb2 as pb
 from .times import millis
 from .workflowdef import Duration
@@ -37,6 +39,25 @@ class Received(Generic[T]):
     value: T
     #: The principal that sent the signal, such as `jwt:ada`. None if authentication is off.
     sender: str | None = field(default=None, compare=False)
+
+    def __eq__(self, other: object) -> bool:
+        if isinstance(other, Received):
+            return bool((self.value,) == (other.value,))
+        if isinstance(other, (str, int, float)) and (branches := OWNER.get()) is not None:
+            branches.report_compared_signal()
+        return NotImplemented
+
+    def __hash__(self) -> int:
+        return hash((self.value,))
+
+    # Type checkers would accept any attribute.
+    if not TYPE_CHECKING:
+
+        def __getattribute__(self, name: str) -> object:
+            found = super().__getattribute__(name)
+            if found is False and name == "value":
+                object.__setattr__(self, IS_READ, True)
+            return found
 
 
 class StepOptions(TypedDict, total=False):

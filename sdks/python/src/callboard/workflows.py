@@ -141,6 +141,7 @@ class Workflow:
 
         if undo is not None:
             execution.compensations.add(self._prefix + name, undo, compensate)
+        execution.false_signals.on_step(body)
         given = copy.deepcopy(arguments)
         code = StepBody(
             body,
@@ -188,7 +189,10 @@ class Workflow:
         subject = f"the signal {declared.name!r}"
         decode = functools.partial(self._execution.receive, declared.codec, subject=subject)
         value = restore(self._execution, "signal", declared.name, response.value, decode)
-        return Received(value, response.sender or None)
+        received = Received(value, response.sender or None)
+        if value is False:
+            self._execution.false_signals.add(declared.name, received)
+        return received
 
     def write_stream(self, stream_type: StreamType | str, key: str) -> StreamWriter:
         """Returns a writer to a resumable stream, inside the body of a step. A repeated step

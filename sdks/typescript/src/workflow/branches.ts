@@ -1,6 +1,7 @@
 /** Hands events to a workflow function one at a time, and notices when something else wakes the function. */
 import type { ForeignWait } from "../gen/callboard/host/v1/workflow_pb.js";
 import { callSite } from "./call-site.js";
+import type { FalseSignals } from "./false-signals.js";
 import { NativeRaces } from "./native-races.js";
 import { UnreadExceptions } from "./unread-exceptions.js";
 import { UnstableValues } from "./unstable-values.js";
@@ -66,6 +67,8 @@ export class Branches {
   #raced: string | undefined;
   #races: NativeRaces | undefined;
   #unread: UnreadExceptions | undefined;
+  /** Set once a signal with the value false has arrived. */
+  falseSignals: FalseSignals | undefined;
   #unstableValues: UnstableValues | undefined;
   #warnings: Set<string> | undefined;
 
@@ -196,6 +199,10 @@ export class Branches {
     this.#races?.reportUnread((_, isCertain) => isCertain || end === "restart");
     this.hasReturned = end !== "throw";
     this.#unread?.report(this.hasReturned);
+    const ignored = this.hasReturned ? this.falseSignals?.describeUnread() : undefined;
+    if (ignored !== undefined) {
+      this.warn("SIGNAL_VALUE_IGNORED", ignored);
+    }
   }
 
   /** Blocks the run if a replay may not repeat the request that follows. */

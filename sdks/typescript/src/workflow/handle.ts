@@ -23,6 +23,7 @@ import { deriveKey, EMPTY } from "./attempt.js";
 import type { AnySignals, Decoded, Encodable, ValueType, WorkflowDef } from "./definition.js";
 import { codecOf, signalAction } from "./definition.js";
 import type { Compensation, Operation, Request, WorkflowExecution } from "./execution.js";
+import { FalseSignals } from "./false-signals.js";
 import { OPERATION } from "./native-races.js";
 import type { Executor } from "./operation-promise.js";
 import { OperationPromise } from "./operation-promise.js";
@@ -125,6 +126,7 @@ export class Workflow<Signals = AnySignals, Input = unknown, Status = unknown> {
     if (retry) {
       logUnknownKeys(this.#execution.logger, name, retry);
     }
+    this.#execution.branches.falseSignals?.onStep(run);
     const context = new AsyncResource(CONTEXT_TYPE);
     const codec = options.result === undefined ? ANY_VALUE : declaredResult(codecOf(options.result));
     const compensation = undo && this.#compensation(codec, (order, result) => this.#undoStep(order, (step) => undo(result, step), context));
@@ -320,7 +322,15 @@ export class Workflow<Signals = AnySignals, Input = unknown, Status = unknown> {
     const outcome = this.#request(operation, { case: "signal", value }, (frame) => {
       const hasReceived = frame.response.case !== "timedOut";
       races.endWait(wait, hasReceived);
-      return hasReceived ? read(this.#signalValue(name, frame), frame) : undefined;
+      if (!hasReceived) {
+        return undefined;
+      }
+      const received = this.#signalValue(name, frame);
+      const result = read(received, frame);
+      if (received === false && result) {
+        (this.#execution.branches.falseSignals ??= new FalseSignals()).add(name, result);
+      }
+      return result;
     });
     outcome.catch(() => races.endWait(wait, false));
     return new SignalPromise(outcome, wait);
