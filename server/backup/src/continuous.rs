@@ -148,6 +148,6 @@ async fn run_attached(options: &Options, handle: &Handle, found: Attachment) -> 
     let uploader = Uploader::new(&context, found.header);
     tokio::select! {
         ended = async { tokio::try_join!(capturer.run(), uploader.run()) } => ended.map(drop),
-        damage = maintain::run(&context, found.claimed_at) => Err(damage),
+        damage = maintain::run(&context, found.served_since) => Err(damage),
     }
 }

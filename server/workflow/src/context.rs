@@ -76,6 +76,8 @@ pub struct Context<'a> {
     pub has_other_hosts: bool,
     /// True if no host of the workflow is connected.
     pub lacks_hosts: bool,
+    /// When the node claimed the run's shard, or when the first host connected after that.
+    pub served_since: Tick,
     /// The changes so far.
     pub changes: Changes,
 }

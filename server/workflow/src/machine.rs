@@ -25,6 +25,7 @@ mod execution_number;
 mod foreign;
 mod fork;
 mod fork_warnings;
+pub(crate) mod fresh_starts;
 mod held_limits;
 mod history;
 mod host;
@@ -160,6 +161,7 @@ impl Run {
     pub fn await_hosts(&mut self, owned_since: Tick, now: Now) {
         if self.state.active {
             self.state.waiting.on_loaded(now);
+            self.state.fresh_starts.on_loaded();
             let until = self.setbacks.await_hosts(owned_since);
             self.updates.late.await_hosts(&self.state, until, now);
         }
@@ -538,7 +540,9 @@ impl Run {
             End::Restarted(input) if state.failed_from.is_none() => {
                 return self.restart(cx, input, history.unwrap_or_default());
             }
-            End::Yielded | End::Lost(_) | End::Crashed(_) | End::Restarted(_) => return,
+            End::Yielded | End::Lost(_) | End::Crashed(_) | End::Restarted(_) => {
+                return state.fresh_starts.on_interrupted();
+            }
             // No code has ever accepted this input, so the caller is more likely at fault than the deploy.
             End::Undecodable(error) if state.operations == 0 && state.restarts == 0 => {
                 compensation::begin(cx, state, &history.unwrap_or_default(), Some(error));

@@ -10,8 +10,9 @@ use serde_json::json;
 
 use crate::{
     machine::{
-        custom_status::StoredStatus, errors::Repair, operations::Operations,
-        returned_permits::ReturnedPermits, stragglers::Stragglers, unanswered::Unanswered,
+        custom_status::StoredStatus, errors::Repair, fresh_starts::FreshStarts,
+        operations::Operations, returned_permits::ReturnedPermits, stragglers::Stragglers,
+        unanswered::Unanswered,
     },
     message::Waiter,
     pending::Pending,
@@ -215,6 +216,8 @@ pub struct RunState {
     /// True if the finished run has yet to reply to its parents.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) withholds_reply: bool,
+    #[serde(default, skip_serializing_if = "FreshStarts::is_empty")]
+    pub(crate) fresh_starts: FreshStarts,
 }
 
 /// A problem that does not stop the run.

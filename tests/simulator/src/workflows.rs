@@ -104,7 +104,7 @@ impl Conditions {
             before_version_14: false,
             before_version_15: false,
             cluster_id: "",
-            claimed_at: Default::default(),
+            served_since: Default::default(),
             store_is_unusable: false,
         }
     }

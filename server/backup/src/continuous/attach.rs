@@ -23,7 +23,7 @@ pub(super) struct Attachment {
     pub(super) header: Header,
     pub(super) claim: SegmentId,
     /// By the clock of the object store.
-    pub(super) claimed_at: Millis,
+    pub(super) served_since: Millis,
     /// `None` if the node must upload a new base.
     pub(super) continued: Option<Continued>,
 }
@@ -82,15 +82,15 @@ pub(super) async fn attach(
         );
     }
     let stored = archive.bucket.find(&segment_path(claim.number)).await?;
-    let claimed_at = stored.ok_or_else(|| missing(claim.number))?.stored_at;
-    let continued = match continuation(options, base, claim.number, claimed_at).await {
+    let served_since = stored.ok_or_else(|| missing(claim.number))?.stored_at;
+    let continued = match continuation(options, base, claim.number, served_since).await {
         Err(error @ (Error::Damaged(_) | Error::Key(_))) => {
             tracing::warn!(%error, "uploading the whole database again");
             None
         }
         continued => continued?,
     };
-    Ok(Attachment { header, claim, claimed_at, continued })
+    Ok(Attachment { header, claim, served_since, continued })
 }
 
 /// Fails unless this node may write to the backup. Returns true if it takes the backup from another node.

@@ -58,6 +58,8 @@ pub(super) struct WorkflowActor {
     pub(super) is_state_stale: bool,
     /// True if an import has replaced a run's state, and its journal is still to come.
     is_replacing: bool,
+    /// True from a discarded commit until the run is loaded again. That is like a takeover.
+    pub(super) is_reloading: bool,
     /// The session of the latest execution.
     pub(super) host: Option<Arc<SessionLink>>,
     /// The data for the turn that is being dispatched.
@@ -99,8 +101,8 @@ impl WorkflowActor {
             Ok(role) => role,
             Err(error) => Role::Unusable(format!("its state cannot be read: {error}")),
         };
-        *self =
-            Self { role, reads: self.reads, is_replacing: self.is_replacing, ..Self::default() };
+        let Self { reads, is_replacing, is_reloading, .. } = *self;
+        *self = Self { role, reads, is_replacing, is_reloading, ..Self::default() };
     }
 
     /// Handles an imported state or journal.

@@ -44,8 +44,10 @@ pub(super) struct ShardState {
     /// The epoch in which this node owns the shard, or zero if it does not.
     pub(super) epoch: Epoch,
     pub(super) claim: ClaimState,
-    /// When the claim succeeded.
-    pub(super) claimed_at: Tick,
+    /// When the claim succeeded, or when the first host connected after that.
+    pub(super) served_since: Tick,
+    /// True if a host of the type has been connected since the claim.
+    pub(super) has_had_host: bool,
     /// The number of the latest claim. Results of earlier claims are ignored, because their list of accepted calls may
     /// be incomplete.
     pub(super) claim_number: u64,
@@ -136,7 +138,7 @@ impl TypeState {
             before_version_14: cluster.before_version_14,
             before_version_15: cluster.before_version_15,
             cluster_id: &cluster.cluster_id,
-            claimed_at: state.claimed_at,
+            served_since: state.served_since,
             store_is_unusable: cx.store_is_unusable(),
         }
     }

@@ -28,6 +28,10 @@ pub(super) fn on_offered(executor: &mut Executor, session: &Arc<SessionLink>, of
         differs: false,
     });
     actor_type.compare_offers();
+    for shard in actor_type.shards.iter_mut().filter(|it| !it.has_had_host) {
+        shard.has_had_host = true;
+        shard.served_since = executor.cx.round.now;
+    }
     if offered.definition.is_workflow() {
         crate::metrics::workflow_hosted(&actor_type.runtime.view.system, &offered.definition.name);
     }

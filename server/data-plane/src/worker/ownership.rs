@@ -157,6 +157,7 @@ impl Ownership {
         for ClaimedShard { shard, epoch, claimed, inbox, last_row } in results {
             let shard = (type_id, shard);
             let executor = &mut *users.executor;
+            let has_host = executor.cx.shards.has_host(type_id);
             let Some(state) = executor.cx.shards.get_mut(shard) else { return };
             let is_pending = state.claim == ClaimState::Claiming && state.claim_number == number;
             if state.epoch != epoch || !is_pending {
@@ -166,7 +167,8 @@ impl Ownership {
                 ClaimResult::Held { low_water } => {
                     let next_sequence = inbox.last().map_or(1, |call| call.sequence + 1);
                     state.claim = ClaimState::Held;
-                    state.claimed_at = executor.cx.round.now;
+                    state.served_since = executor.cx.round.now;
+                    state.has_had_host = has_host;
                     state.low_water = state.low_water.max(low_water);
                     state.next_sequence = state.next_sequence.max(next_sequence);
                     // A row that this worker has numbered in the epoch may have been committed after the claim's read.

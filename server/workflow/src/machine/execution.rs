@@ -123,6 +123,7 @@ impl Execution {
             && self.history.signals.is_empty()
             && !cx.always_replays
             && state.crashes == 0
+            && !state.fresh_starts.awaits_first()
             && state.stragglers.awaited().next().is_none()
             && has_capacity(state)
             && !is_journal_full(state)
@@ -413,7 +414,7 @@ impl Execution {
     }
 
     /// Returns true if the function must continue elsewhere, while its attempts stay on this host.
-    fn must_detach(&self, cx: &Context<'_>, state: &RunState) -> bool {
+    fn must_detach(&mut self, cx: &mut Context<'_>, state: &RunState) -> bool {
         let is_held_up = || {
             self.deferred.first().is_some()
                 || self.last_request.is_some()
@@ -423,7 +424,8 @@ impl Execution {
                 || state.waiting.iter().any(|it| it.has_signal)
         };
         let needs_other_host = cx.is_draining && self.end.is_none() && is_held_up();
-        (cx.is_leaving || needs_other_host) && self.starter.attempts.are_detachable()
+        self.starter.attempts.are_detachable()
+            && (cx.is_leaving || needs_other_host && self.host.has_sent_requests(cx))
     }
 
     fn advance_once(&mut self, cx: &mut Context<'_>, state: &mut RunState) -> bool {
@@ -531,7 +533,10 @@ impl Execution {
         let silent_ms = self.host.silent_ms(cx.now.tick);
         let has_detached = self.starter.attempts.has_detached();
         let may_replay = self.tentative.is_empty() && !has_detached;
-        if cx.is_draining || may_replay && idle::is_replay_due(cx, state, self.new_outcomes) {
+        if cx.is_draining {
+            return self.host.has_sent_requests(cx).then_some(End::Yielded);
+        }
+        if may_replay && idle::is_replay_due(cx, state, self.new_outcomes) {
             return Some(End::Yielded);
         }
         let is_waiting = self.is_waiting();

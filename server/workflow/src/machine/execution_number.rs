@@ -13,7 +13,14 @@ const CLUSTERS: u64 = (1 << 15) - 1;
 
 /// Returns the number of the run's last execution.
 pub(super) fn latest(cx: &Context<'_>, state: &RunState) -> u32 {
-    (cluster_part(cx) << COUNT_BITS) | (state.executions % (1 << COUNT_BITS))
+    let count = state.executions.wrapping_add(state.fresh_starts.skipped);
+    (cluster_part(cx) << COUNT_BITS) | (count % (1 << COUNT_BITS))
+}
+
+/// Returns true if the first number is that of an earlier execution in the same cluster. The counts wrap around.
+pub(super) fn precedes(first: u32, second: u32) -> bool {
+    let distance = second.wrapping_sub(first) % (1 << COUNT_BITS);
+    first >> COUNT_BITS == second >> COUNT_BITS && (1..1 << (COUNT_BITS - 1)).contains(&distance)
 }
 
 pub(super) fn is_of_this_cluster(cx: &Context<'_>, number: u32) -> bool {

@@ -123,6 +123,14 @@ impl HostLink {
         self.silent_ms(cx.now.tick) < REACTION_WAIT_MS && !self.await_reaction(cx)
     }
 
+    /// Returns true once no request is on its way, or the host is silent. Such a request could be that of a step which the host
+    /// has already started, and which another host would repeat.
+    pub(super) fn has_sent_requests(&mut self, cx: &mut Context<'_>) -> bool {
+        self.has_reacted
+            || self.await_reaction(cx)
+            || self.silent_ms(cx.now.tick) >= REACTION_WAIT_MS
+    }
+
     pub(super) fn silent_ms(&self, now: Tick) -> u64 {
         now.millis_after(self.active_at)
     }

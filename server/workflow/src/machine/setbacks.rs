@@ -29,6 +29,8 @@ pub(super) struct Setbacks {
     losses: u32,
     /// True if the run has been sent to another host because of its current problem.
     is_rerouted: bool,
+    /// True from a takeover until the first execution is prepared, which needs a connected host.
+    awaits_hosts: bool,
     /// The earliest time of the next execution.
     pub(super) delayed_until: Option<Tick>,
 }
@@ -36,6 +38,7 @@ pub(super) struct Setbacks {
 impl Setbacks {
     /// Returns the end of the wait.
     pub(super) fn await_hosts(&mut self, owned_since: Tick) -> Tick {
+        self.awaits_hosts = true;
         *self.delayed_until.insert(owned_since.plus_millis(TAKEOVER_DELAY_MS))
     }
 
@@ -48,6 +51,10 @@ impl Setbacks {
 
     /// Spreads the runs of a crashed host over time, so that the next crash counts against few of them.
     pub(super) fn on_prepared(&mut self, cx: &Context<'_>, state: &RunState) {
+        if std::mem::take(&mut self.awaits_hosts) {
+            let until = cx.served_since.plus_millis(TAKEOVER_DELAY_MS);
+            self.delayed_until = self.delayed_until.max(Some(until));
+        }
         if state.crashes >= CRASHES_SUSPECT {
             let variation =
                 key_hash(&format!("{}{}", state.crashes, state.token)) % SUSPECT_DELAY_MS.1;

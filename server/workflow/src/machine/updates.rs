@@ -6,7 +6,7 @@ use callboard_types::{ErrorKind, limits};
 use super::{
     attempts::CANCEL_GRACE_MS,
     execution::Execution,
-    execution_number, foreign,
+    execution_number, foreign, fresh_starts,
     late_reports::{self, LateReports},
     lifecycle, reports,
     unclaimed::Unclaimed,
@@ -42,6 +42,7 @@ impl Updates {
                 lifecycle::warn(cx, state, &reason, warning.message);
             }
         }
+        fresh_starts::check(cx, state, &update);
         if self.collect(cx, state, execution.as_deref_mut(), &mut update) {
             return result(false, false);
         }

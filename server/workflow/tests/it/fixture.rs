@@ -20,6 +20,7 @@ pub(crate) struct Fixture {
     check: u32,
     /// True if the host answers quick checks at once, as if the function had nothing more to request.
     pub(crate) is_prompt: bool,
+    pub(crate) is_draining: bool,
 }
 
 /// The responses, each with the name of its request.
@@ -81,6 +82,7 @@ impl Fixture {
             names: Vec::new(),
             check: 0,
             is_prompt: true,
+            is_draining: false,
         };
         this.apply(|run, cx| {
             run.retry(cx, &Default::default(), "").expect("an unfinished run");
@@ -124,7 +126,12 @@ impl Fixture {
     }
 
     pub(crate) fn apply(&mut self, input: impl FnOnce(&mut Run, &mut Context<'_>)) -> Responses {
-        let mut cx = Context { build: self.build, builds: self.builds, ..context(self.elapsed_ms) };
+        let mut cx = Context {
+            build: self.build,
+            builds: self.builds,
+            is_draining: self.is_draining,
+            ..context(self.elapsed_ms)
+        };
         input(&mut self.run, &mut cx);
         self.run.advance(&mut cx);
         if cx.changes.needs_commit() {

@@ -50,7 +50,7 @@ fn every_field_of_format_2_is_kept() {
     "invalidResult":"large","arguments":"#1f","ordered":true,"afterError":2,"precedesError":true,"follows":"z",
     "delay":{"startMs":1,"lostMs":2,"stalledSince":6},"permitDeadline":9,"grantedAt":5,"hasRequeued":true,
     "acquiresForRun":true}],"isBehind":true,"hasMissedPermit":true,"undoPermits":2,"hasEffects":true,"hasUncertainEffect":true,
-    "isUnderPermit":true,"withholdsReply":true,
+    "isUnderPermit":true,"withholdsReply":true,"freshStarts":{"steps":[["1f",18]],"skipped":16},
     "endingChildren":{"t-3-0":{"name":"c","token":"t","since":6,"until":9,"isOverdue":false}},
     "blocked":{"reason":"HOST_FAILED","message":"m","since":7,"builds":[3]},"unread":{"go":1},"permitTickets":{"slot":"t-1"},
     "stragglers":[{"name":"b","token":"t","execution":1,"attempt":1,"since":6,"undo":true,"undoAt":8,"lostAt":9,"until":10,
@@ -58,7 +58,7 @@ fn every_field_of_format_2_is_kept() {
     "token":"t","scope":"x/","held":{"start":5,"end":7},"running":{"a":1},
     "release":{"limit":"x/slot","entries":4,"execution":2}}],
     "failing":true,"isStuck":true,"warnings":[{"reason":"FOREIGN_WAIT","message":"m"}],"customStatus":{"done":1},
-    "storedStatus":{"count":2,"binary":{"base64":"CAE="}},"crashes":2,"hasSlowThreads":true,"idleAt":4,"cancelledRestarts":1,
+    "storedStatus":{"count":2,"binary":{"base64":"CAE="},"build":3},"crashes":2,"hasSlowThreads":true,"idleAt":4,"cancelledRestarts":1,
     "expectedNotices":["1f"],"inputBuild":3,"parentBuild":4,"repair":{"failingAt":3,
     "failed":{"repeats":["a"],"moreRepeats":1},"stopped":{"repeats":[],"moreRepeats":0},"handler":"refund"}}"##;
     let entry = r##"{"event":"endedLate","at":6,"name":"a","arguments":"#1f","key":"k","system":"","refused":true,"before":2,

@@ -16,3 +16,4 @@ mod replay;
 mod requests_in_transit;
 mod signals;
 mod timers;
+mod unstored_starts;

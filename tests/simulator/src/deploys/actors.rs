@@ -244,7 +244,7 @@ fn env<'a>(cluster: &'a Cluster, name: &'a Name) -> Env<'a> {
         before_version_14: false,
         before_version_15: false,
         cluster_id: "",
-        claimed_at: Default::default(),
+        served_since: Default::default(),
         store_is_unusable: false,
     }
 }

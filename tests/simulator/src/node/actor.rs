@@ -74,7 +74,7 @@ impl ActorContext<'_> {
             before_version_14: false,
             before_version_15: false,
             cluster_id: "",
-            claimed_at: Default::default(),
+            served_since: Default::default(),
             store_is_unusable: false,
             derivations: callboard_data_plane::derived::Derivations::NONE,
         }

@@ -298,6 +298,7 @@ impl Activation {
         }
         if let Some(actor) = self.built_in.workflow_mut() {
             actor.load(env.key, None, 0);
+            actor.is_reloading = true;
             // The execution's row may not exist. If the stored run is active, it gets a new one.
             self.drop_execution();
         }

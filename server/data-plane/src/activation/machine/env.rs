@@ -57,8 +57,8 @@ pub struct Env<'a> {
     pub before_version_15: bool,
     /// The cluster's id.
     pub cluster_id: &'a str,
-    /// When this node claimed the shard.
-    pub claimed_at: Tick,
+    /// When this node claimed the shard, or when the first host connected after that.
+    pub served_since: Tick,
     /// True while calls to durable actors wait for the store.
     pub store_is_unusable: bool,
 }

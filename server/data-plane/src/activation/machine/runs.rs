@@ -69,6 +69,7 @@ pub(super) fn context<'a>(env: Env<'a>, actor: &WorkflowActor) -> Context<'a> {
         is_crowded: host.is_some_and(|host| host.in_flight() * 4 >= host.credits() * 3),
         has_other_hosts: env.other_hosts,
         lacks_hosts: !env.hosted,
+        served_since: env.served_since,
         changes: Changes::default(),
     }
 }
@@ -96,7 +97,9 @@ impl Activation {
         let log = self.state.log_positions();
         actor.load(env.key, self.state.blob(), log.end - log.start);
         let now = context(env, actor).now;
-        actor.run_mut().into_iter().for_each(|run| run.await_hosts(env.claimed_at, now));
+        let since =
+            if std::mem::take(&mut actor.is_reloading) { env.now } else { env.served_since };
+        actor.run_mut().into_iter().for_each(|run| run.await_hosts(since, now));
         self.step_workflow(env, fx, |_, _| ());
     }
 

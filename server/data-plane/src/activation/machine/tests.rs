@@ -199,7 +199,7 @@ fn env(definition: &TypeDefinition, now: Tick) -> Env<'_> {
         before_version_14: false,
         before_version_15: false,
         cluster_id: "",
-        claimed_at: Default::default(),
+        served_since: Default::default(),
         store_is_unusable: false,
         derivations: crate::derived::Derivations::NONE,
     }
