@@ -424,8 +424,9 @@ impl Execution {
                 || state.waiting.iter().any(|it| it.has_signal)
         };
         let needs_other_host = cx.is_draining && self.end.is_none() && is_held_up();
-        self.starter.attempts.are_detachable()
-            && (cx.is_leaving || needs_other_host && self.host.has_sent_requests(cx))
+        (cx.is_leaving || needs_other_host)
+            && self.starter.attempts.are_detachable()
+            && self.host.has_sent_requests(cx)
     }
 
     fn advance_once(&mut self, cx: &mut Context<'_>, state: &mut RunState) -> bool {

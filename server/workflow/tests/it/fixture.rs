@@ -20,7 +20,8 @@ pub(crate) struct Fixture {
     check: u32,
     /// True if the host answers quick checks at once, as if the function had nothing more to request.
     pub(crate) is_prompt: bool,
-    pub(crate) is_draining: bool,
+    /// True if the node is handing over the run, or has lost its lease.
+    pub(crate) is_leaving: bool,
 }
 
 /// The responses, each with the name of its request.
@@ -82,7 +83,7 @@ impl Fixture {
             names: Vec::new(),
             check: 0,
             is_prompt: true,
-            is_draining: false,
+            is_leaving: false,
         };
         this.apply(|run, cx| {
             run.retry(cx, &Default::default(), "").expect("an unfinished run");
@@ -129,7 +130,8 @@ impl Fixture {
         let mut cx = Context {
             build: self.build,
             builds: self.builds,
-            is_draining: self.is_draining,
+            is_draining: self.is_leaving,
+            is_leaving: self.is_leaving,
             ..context(self.elapsed_ms)
         };
         input(&mut self.run, &mut cx);

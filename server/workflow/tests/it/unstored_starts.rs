@@ -12,18 +12,19 @@ fn step(started: bool) -> Request {
     Request::Step(StepOperation { sends_updates: true, started, ..Default::default() })
 }
 
-fn send_update(flow: &mut Fixture, execution: u32) {
+/// Sends an update from the first execution.
+fn send_update(flow: &mut Fixture, name: &str) {
     let token = flow.run.state().token.clone();
     let update =
-        StepUpdate { token, execution, name: "pay".into(), attempt: 1, ..Default::default() };
+        StepUpdate { token, execution: 1, name: name.into(), attempt: 1, ..Default::default() };
     flow.apply(|run, cx| drop(run.on_update(cx, update)));
 }
 
 #[test]
-fn an_execution_stays_on_a_draining_host_until_its_eager_step_has_arrived() {
+fn an_execution_stays_on_its_host_until_its_eager_step_has_arrived() {
     let mut flow = Fixture::start();
     flow.is_prompt = false;
-    flow.is_draining = true;
+    flow.is_leaving = true;
     flow.wait(OUTAGE_MS);
     flow.request("pay", step(true));
     flow.answer_idle_check();
@@ -31,6 +32,21 @@ fn an_execution_stays_on_a_draining_host_until_its_eager_step_has_arrived() {
     assert!(flow.entries().iter().any(|it| it.name == "pay" && it.value.is_some()));
     flow.answer_idle_check();
     assert_eq!(flow.run.turn_id(), None);
+}
+
+#[test]
+fn an_execution_with_a_running_step_waits_for_the_eager_step_of_another_branch() {
+    let mut flow = Fixture::start();
+    flow.is_prompt = false;
+    flow.request("mail", step(true));
+    send_update(&mut flow, "mail");
+    flow.is_leaving = true;
+    flow.wait(1);
+    flow.request("pay", step(true));
+    send_update(&mut flow, "pay");
+    flow.answer_idle_check();
+    assert_eq!(flow.run.turn_id(), None);
+    assert!(flow.run.state().waiting.iter().any(|it| it.name == "pay"));
 }
 
 #[test]
@@ -56,11 +72,11 @@ fn only_a_start_that_is_reported_too_late_gets_a_warning() {
         flow.wait(TAKEOVER_MS);
         flow.dispatch();
         if is_in_time {
-            send_update(&mut flow, 1);
+            send_update(&mut flow, "pay");
         }
         let attempts = flow.request("pay", step(false));
         assert_eq!(attempts.is_empty(), is_in_time);
-        send_update(&mut flow, 1);
+        send_update(&mut flow, "pay");
         assert_eq!(flow.warnings(), expected);
     }
 }
