@@ -83,6 +83,24 @@ var lostAssignments = map[string]sourceCase{
 		})
 		return send(wf, "charge", total)
 	}},
+	"a buffer that a loop reuses": {`ARGUMENTS_CHANGED the loop assigns the variable "batch" at`, func(wf *workflow, _ basket) error {
+		var batch []string
+		var flushes []*callboard.Branch[none]
+		for _, item := range []string{"a", "b"} {
+			batch = append(batch[:0], item)
+			flushes = append(flushes, callboard.Go(wf, func(wf *workflow) (none, error) { return none{}, inStep(wf, item, func() { _ = batch[0] }) }))
+		}
+		_, err := callboard.All(flushes...)
+		return err
+	}},
+	"a buffer that a loop reuses after its branch": {"", func(wf *workflow, _ basket) error {
+		var batch []string
+		for _, item := range []string{"a", "b"} {
+			batch = append(batch[:0], item)
+			_, _ = callboard.Go(wf, func(wf *workflow) (none, error) { return none{}, inStep(wf, item, func() { _ = batch[0] }) }).Wait()
+		}
+		return nil
+	}},
 	"a field of the input": {`assigns the variable "in"`, func(wf *workflow, in basket) error {
 		return inStep(wf, "price", func() { in.Total++ })
 	}},

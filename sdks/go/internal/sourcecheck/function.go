@@ -166,7 +166,7 @@ func (f *function) check(findings Findings, helpers helperResults) {
 		}
 	})
 	// These belong to no single operation, so each operation reports them.
-	shared := slices.Concat(findIndirectLosses(f, operations), unstable.checkDecisions(), checkOutcomes(f), findEffects(f))
+	shared := slices.Concat(findIndirectLosses(f, operations), unstable.checkDecisions(), checkOutcomes(f), findEffects(f), findReusedVariables(f))
 	for _, call := range operations {
 		if f.isIgnored(call.Lparen) {
 			continue
