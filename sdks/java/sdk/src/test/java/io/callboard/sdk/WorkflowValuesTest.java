@@ -21,7 +21,9 @@ import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.SortedSet;
 import java.util.TreeMap;
+import java.util.TreeSet;
 import java.util.UUID;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CountDownLatch;
@@ -107,6 +109,19 @@ class WorkflowValuesTest {
     run.result();
     String expected = "a BigDecimal in the result of the step \"decimal\" is read back with the class Double";
     assertEquals(expected, run.status().warnings().get(0).message().split(";")[0]);
+  }
+
+  record Names(SortedSet<String> sorted, Set<String> plain) {}
+
+  @Test
+  void onlyASortedSetThatIsDeclaredAsAPlainOneWarns() {
+    var run = start((wf, input) -> {
+      wf.step("declared", Names.class, step -> new Names(new TreeSet<>(Set.of("m")), Set.of()));
+      wf.step("plain", Names.class, step -> new Names(new TreeSet<>(), new TreeSet<>(Set.of("m"))));
+      return "";
+    });
+    run.result();
+    assertEquals("a collection in the result of the step \"plain\" has lost its sorting", run.status().warnings().get(0).message().split(",")[0]);
   }
 
   record Headers(TreeMap<String, String> byName) {}

@@ -66,7 +66,8 @@ public final class StepValues {
     } catch (RuntimeException differs) {
       return false;
     }
-    return lost.isEmpty();
+    // The reader can declare a generic container as sorted.
+    return lost.stream().allMatch(it -> isGeneric && it.equals(ContainerProperties.SORTING));
   }
 
   /** Encodes a checkpoint or a custom status, and checks its size. */

@@ -25,6 +25,9 @@ import java.util.function.Consumer;
  * JSON. A separate check is needed because {@code equals} ignores these properties.
  */
 public final class ContainerProperties {
+  /** The property that a sorted collection loses if it is declared as a plain one. */
+  public static final String SORTING = "sorting, because it is not declared as sorted";
+
   private static final String REMEDY = "; rebuild the collection in the constructor of the class"
       + " that contains it, or use a plain collection";
 
@@ -144,10 +147,17 @@ public final class ContainerProperties {
     if (order != null && order != Comparator.naturalOrder() && comparator(is) == null) {
       return "comparator";
     }
+    if (checksNaturalOrder && isSorted(was) && !isSorted(is)) {
+      return SORTING;
+    }
     if (capacity(was) != capacity(is)) {
       return "capacity";
     }
     return was instanceof LinkedHashMap<?, ?> && was.getClass() != is.getClass() && evicts(was.getClass()) ? "removeEldestEntry" : null;
+  }
+
+  private static boolean isSorted(Object value) {
+    return value instanceof SortedSet<?> || value instanceof SortedMap<?, ?>;
   }
 
   private static boolean isPriorityQueue(Object value) {
