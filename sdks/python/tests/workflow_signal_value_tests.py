@@ -14,7 +14,9 @@ def _save(decision: Received[bool]) -> bool:
 
 
 async def tests_for_truth(wf: Workflow) -> object:
-    return await wf.signal("approve", timeout=60) and await wf.step("pay", lambda: 1)
+    if await wf.signal("approve", timeout=60):
+        await wf.step("pay", lambda: 1)
+    return None
 
 
 async def compares(wf: Workflow) -> object:
