@@ -89,7 +89,7 @@ impl Rollout {
         }
     }
 
-    /// Returns the percentage of the actors that the weights assign to this version. The versions without a weight share one.
+    /// Returns the percentage of actors that the weights assign to this version, or to all versions without a weight.
     #[must_use]
     pub fn share(&self, version: &str) -> u32 {
         let rest = || u32::from(BUCKETS) - self.weights().map(|it| it.1).sum::<u32>();

@@ -431,9 +431,8 @@ impl Run {
         self.state.retention_ms = cx.retention_ms;
         self.state.executions = self.state.executions.saturating_add(1);
         let eager = execution.is_eager(cx, &self.state);
-        execution.host.is_eager = eager;
         let number = if cx.has_old_nodes { 0 } else { execution_number::latest(cx, &self.state) };
-        execution.host.number = number;
+        execution.host.on_dispatched(number, eager);
         let token = self.state.token.clone();
         Some(WorkflowExecution { token, eager, number, always_replays: cx.always_replays })
     }

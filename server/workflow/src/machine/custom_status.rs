@@ -32,7 +32,7 @@ pub(super) struct CustomStatus {
 }
 
 impl CustomStatus {
-    /// `json` is the JSON form of a protobuf value. `is_repeatable` is false if the value may depend on an unstored decision.
+    /// `json` is the JSON form of a protobuf value. `is_repeatable` is false while a decision is not stored.
     pub(super) fn set(
         &mut self,
         cx: &mut Context<'_>,
@@ -65,8 +65,8 @@ impl CustomStatus {
         Ok(())
     }
 
-    /// Warns if a replay has just set another value in place of the stored one. That reveals a difference in any variable that
-    /// the status shows, whatever its cause.
+    /// Warns if a replay has just set another value in place of the stored one. That reveals a difference in any variable
+    /// that the status shows, whatever its cause.
     pub(super) fn check_replay(&self, cx: &mut Context<'_>, state: &mut RunState) {
         let Some((json, status)) = &self.unstored else { return };
         let stored = &state.stored_status;

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::{execution_number, lifecycle::warn};
 use crate::{
     context::Context,
+    pending::Pending,
     state::RunState,
     value::{digest, is_default},
 };
@@ -47,13 +48,15 @@ impl FreshStarts {
         self.wanted == STARTS_MAX
     }
 
-    /// Call it when the first attempt of a step begins.
-    pub(super) fn add(&mut self, token: &str, name: &str, execution: u32) {
-        let Some(wanted) = self.wanted.checked_sub(1) else { return };
-        self.wanted = wanted;
-        let key = key_of(token, name);
+    /// Call it when an attempt of a step begins.
+    pub(super) fn add(&mut self, token: &str, step: &Pending) {
+        if self.wanted == 0 || step.attempts > 1 {
+            return;
+        }
+        self.wanted -= 1;
+        let key = key_of(token, &step.name);
         self.steps.retain(|it| it.0 != key);
-        self.steps.push((key, execution));
+        self.steps.push((key, step.execution));
         self.steps.drain(..self.steps.len().saturating_sub(STARTS_MAX));
     }
 

@@ -45,6 +45,10 @@ pub(super) struct HostLink {
     pub(super) number: u32,
     /// True while the host may start a step without telling the node.
     pub(super) is_eager: bool,
+    /// True from a wake-up that allows an eager step until the function has reacted to it.
+    has_eager_wake: bool,
+    /// True if one of the unsent responses wakes the function.
+    has_new_wake: bool,
     /// The wait that the host has named instead of confirming the last idle check.
     pub(super) foreign_wait: Option<ForeignWait>,
     /// The time of the last request or response.
@@ -59,6 +63,12 @@ pub(super) struct HostLink {
 }
 
 impl HostLink {
+    pub(super) fn on_dispatched(&mut self, number: u32, is_eager: bool) {
+        self.number = number;
+        self.is_eager = is_eager;
+        self.has_eager_wake = is_eager;
+    }
+
     pub(super) fn on_activity(&mut self, now: Tick) {
         self.active_at = now;
         self.idle = Check::NotSent;
@@ -68,6 +78,7 @@ impl HostLink {
     /// Notes that the function is running. A check that is still unanswered covers this request.
     pub(super) fn on_operation(&mut self) {
         self.has_reacted = false;
+        self.has_eager_wake = false;
         if self.quick == Check::Confirmed {
             self.quick = Check::NotSent;
         }
@@ -88,6 +99,7 @@ impl HostLink {
             }
             self.foreign_wait = foreign_wait;
         }
+        self.has_eager_wake &= !self.has_reacted;
     }
 
     pub(super) fn is_idle(&self) -> bool {
@@ -123,10 +135,10 @@ impl HostLink {
         self.silent_ms(cx.now.tick) < REACTION_WAIT_MS && !self.await_reaction(cx)
     }
 
-    /// Returns true once no request is on its way, or the host is silent. Such a request could be that of a step which the host
-    /// has already started, and which another host would repeat.
+    /// Returns false while the request for an eager step may be on its way, unless the host is silent. The next execution
+    /// would repeat that step.
     pub(super) fn has_sent_requests(&mut self, cx: &mut Context<'_>) -> bool {
-        self.has_reacted
+        !self.has_eager_wake
             || self.await_reaction(cx)
             || self.silent_ms(cx.now.tick) >= REACTION_WAIT_MS
     }
@@ -199,6 +211,7 @@ impl HostLink {
 
     /// Sets the field `eager` of the unsent responses. `is_sequential` is true if no operation is in progress.
     pub(super) fn set_eager(&mut self, cx: &mut Context<'_>, is_eager: bool, is_sequential: bool) {
+        self.has_eager_wake |= std::mem::take(&mut self.has_new_wake) && is_eager;
         for frame in &mut cx.changes.frames {
             if let Frame::WorkflowResponse(response) = frame {
                 response.eager = is_eager;
@@ -230,6 +243,7 @@ impl HostLink {
     fn expect_reaction(&mut self) {
         self.quick = Check::NotSent;
         self.has_reacted = false;
+        self.has_new_wake = true;
     }
 
     fn send(&mut self, cx: &mut Context<'_>, response: WorkflowResponse) {

@@ -121,9 +121,7 @@ impl Starter {
                 }
                 let pending = &state.waiting.0[at];
                 let name = pending.name.clone();
-                if pending.attempts == 1 {
-                    state.fresh_starts.add(&state.token, &name, pending.execution);
-                }
+                state.fresh_starts.add(&state.token, pending);
                 self.attempts.start(pending, step.retry.clone(), cx.now.tick);
                 if let Some(report) = step.report.take() {
                     self.attempts.report(cx, host, state, &name, report);

@@ -37,9 +37,11 @@ fn an_execution_stays_on_its_host_until_its_eager_step_has_arrived() {
 #[test]
 fn an_execution_with_a_running_step_waits_for_the_eager_step_of_another_branch() {
     let mut flow = Fixture::start();
-    flow.is_prompt = false;
     flow.request("mail", step(true));
     send_update(&mut flow, "mail");
+    flow.request("quote", step(false));
+    flow.request("quote", report("5"));
+    flow.is_prompt = false;
     flow.is_leaving = true;
     flow.wait(1);
     flow.request("pay", step(true));
