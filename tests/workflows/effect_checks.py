@@ -40,8 +40,10 @@ class Effects:
                 continue
             notes = self.notes[event["execution"]]
             notes.append((own_name(event), event["value"]))
-            if len(notes) == 1:
-                self.final[own_name(event)] = notes
+            part = notes[0][0]
+            # A slow host can begin an ended execution after its successor, but gets no outcome.
+            if part not in self.final or len(notes) == 2:
+                self.final[part] = notes
 
     def part_of(self, event):
         return self.notes[event["execution"]][0][0]
