@@ -1,6 +1,8 @@
 /** Finds the promises with which a branch of `wf.race` waits on a hand-built queue. The SDK cannot stop such a wait. */
 import { createHook } from "node:async_hooks";
 
+import { currentOrigin } from "../turn/unawaited-errors.js";
+
 /** The number of promises that are examined at the start of a branch, each with a stack trace. */
 const PROMISES_MAX = 8;
 const CONSTRUCTOR_FRAME = /new Promise \(|\.withResolvers \(/;
@@ -12,7 +14,8 @@ export class QueueWaits {
   /** Calls `start`. The hook is enabled only meanwhile, because it slows down every promise. */
   record<T>(start: () => T): T {
     const init = (_id: number, _type: string, _trigger: number, promise: object): void => {
-      if (promise instanceof Promise && this.#created.length < PROMISES_MAX) {
+      // An HTTP host creates promises of its own, outside the function, when it sends a status.
+      if (promise instanceof Promise && currentOrigin() !== undefined && this.#created.length < PROMISES_MAX) {
         this.#created.push({ promise, trace: new Error() });
       }
     };
