@@ -41,8 +41,10 @@ class Effects:
             notes = self.notes[event["execution"]]
             notes.append((own_name(event), event["value"]))
             part = notes[0][0]
-            # A slow host can begin an ended execution after its successor, but gets no outcome.
-            if part not in self.final or len(notes) == 2:
+            # A slow host can begin an ended execution after its successor. It gets no outcome, but
+            # Java's handler catches the suspension.
+            has_outcome = len(notes) == 2 and "OTHER" not in json.dumps(event["value"])
+            if part not in self.final or has_outcome:
                 self.final[part] = notes
 
     def part_of(self, event):
