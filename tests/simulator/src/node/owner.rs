@@ -75,7 +75,7 @@ struct Held {
     queue: VecDeque<Write>,
     in_flight: Option<InFlight>,
     session: u64,
-    served_since: u64,
+    claimed_at: u64,
     touched: bool,
 }
 
@@ -115,7 +115,7 @@ impl Held {
             queue: VecDeque::new(),
             in_flight: None,
             session,
-            served_since: 0,
+            claimed_at: 0,
             touched: false,
         }
     }
@@ -271,7 +271,7 @@ impl Owner {
             held.phase = Phase::Held;
         } else if held.phase == Phase::Idle {
             held.phase = Phase::Claiming;
-            held.served_since = stage.now;
+            held.claimed_at = stage.now;
             let epoch = held.epoch;
             held.ask(facts, shard, Request::Claim { epoch }, stage);
             if stage.bug == Some(Bug::ServeBeforeFence) {
@@ -425,8 +425,8 @@ impl Owner {
             let home = held.home(facts, *shard, stage.now);
             held.actors.retain(|_, actor| !actor.wake(home));
             held.touched = true;
-            if held.phase == Phase::Claiming && stage.now >= held.served_since + STORE_RETRY_DELAY {
-                held.served_since = stage.now;
+            if held.phase == Phase::Claiming && stage.now >= held.claimed_at + STORE_RETRY_DELAY {
+                held.claimed_at = stage.now;
                 held.ask(facts, *shard, Request::Claim { epoch: held.epoch }, stage);
             }
             let overdue = |it: &&mut InFlight| stage.now >= it.at + COMMIT_TIMEOUT;
